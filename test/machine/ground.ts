@@ -8,7 +8,7 @@ import { backup } from "../walk/backup.ts";
 import type { Ground } from "../walk/world.ts";
 import { play } from "./events.ts";
 import { copyStores, cutOff, MachineHost, newDisks, setClock, smalti } from "./hosts.ts";
-import { newNetwork, newPort } from "./sockets.ts";
+import { favour, newNetwork, newPort } from "./sockets.ts";
 import { begin } from "./time.ts";
 
 /** Hosts that could not continue, and why. */
@@ -54,6 +54,7 @@ export const simulated: Ground = {
   quietMs: 60_000,
   setClock,
   cutOff,
+  favour,
   backup: async (home) => {
     const [restore, putBack] = [await backup(home), copyStores(join(home, "data"))];
     return async () => {

@@ -114,10 +114,12 @@ export function setClock(host: string, aheadMs: number): void {
   if (own !== undefined) own.skewMs = aheadMs;
 }
 
-/** Cuts a running host off from all others. Returns how to connect it again. */
-export function cutOff(host: string): () => void {
-  const own = running.get(host);
-  connectOnly((one, other) => one !== own && other !== own);
+/** Cuts running hosts off from some others, or from everybody. Returns how to connect them again. */
+export function cutOff(hosts: readonly string[], from?: readonly string[]): () => void {
+  const livesOf = (names: readonly string[]) => new Set(names.map((name) => running.get(name)));
+  const [near, far] = [livesOf(hosts), from && livesOf(from)];
+  const isCut = (one: Life, other: Life): boolean => near.has(one) && (far?.has(other) ?? true);
+  connectOnly((one, other) => !isCut(one, other) && !isCut(other, one));
   return () => connectOnly(() => true);
 }
 

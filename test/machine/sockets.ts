@@ -18,6 +18,18 @@ export function connectOnly(rule: typeof isConnected): void {
   isConnected = rule;
 }
 
+let favoured: string | undefined;
+
+/** Makes the lines of one host a little faster than all others, which are equally fast, until there is a new network. */
+export function favour(host: string): void {
+  favoured = host;
+}
+
+function delayBetween(from: Life, to: Life): number {
+  if (favoured === undefined) return delayMs.least + someMs(delayMs.chance);
+  return from.name === favoured || to.name === favoured ? 0.6 * delayMs.least : delayMs.least;
+}
+
 /** Delivers messages from one process to another, in their order. */
 export class Way {
   readonly #from: Life;
@@ -32,7 +44,7 @@ export class Way {
 
   send(deliver: () => void): void {
     this.#waiting.push(deliver);
-    const atMs = trueMs() + delayMs.least + someMs(delayMs.chance);
+    const atMs = trueMs() + delayBetween(this.#from, this.#to);
     this.#lastMs = Math.max(this.#lastMs, atMs);
     this.#plan(this.#lastMs - trueMs());
   }
@@ -251,6 +263,7 @@ let clients = 0;
 
 /** Begins with a new machine, on which nobody listens. */
 export function newNetwork(): void {
+  favoured = undefined;
   listeners.clear();
   ports = firstPort;
   clients = 0;

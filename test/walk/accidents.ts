@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { appendFile, rm, writeFile } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Prng } from "../../src/core/base/index.ts";
@@ -21,7 +21,7 @@ export async function start(world: World, name: string): Promise<void> {
   world.model.stopped.delete(name);
 }
 
-async function signsAgain(world: World, name: string): Promise<void> {
+export async function signsAgain(world: World, name: string): Promise<void> {
   const { url } = world.host(name);
   const isSigning = async (): Promise<boolean> => (await statusOf(url))?.isSigning === true;
   await until(isSigning, signsAgainMs, `${name} signs again`);
@@ -37,7 +37,7 @@ export function disturb(world: World, random: Prng): Promise<void> | undefined {
   if (lot === 1 && cutOff !== undefined) {
     world.typed.push(`# ${name} is cut off for a while, ${ms} ms later`);
     return sleep(ms).then(async () => {
-      const connect = cutOff(name);
+      const connect = cutOff([name]);
       await sleep(10 * ms);
       connect();
     });
@@ -68,7 +68,7 @@ export async function sleepDays(world: World, days: number): Promise<void> {
   if (isBegun) await until(isFresh, 90_000, "the writers vouch for the newest state again");
 }
 
-/** Accidents of writers, disks and buckets, and what operators do about them. */
+/** Accidents of writers and disks, and what operators do about them. */
 export const accidents = {
   "stop a writer": {
     weight: 4,
@@ -170,48 +170,6 @@ export const accidents = {
       await rm(join(home, "data"), { recursive: true, force: true });
       await start(world, name);
       await signsAgain(world, name);
-    },
-  },
-  "move a host's content to a bucket": {
-    weight: 2,
-    isSteady: true,
-    when: isCalm,
-    run: async (world, random) => {
-      const name = anyWriter(world.model, random);
-      const { home } = world.host(name);
-      if (world.inBucket.has(name)) return;
-      world.inBucket.add(name);
-      await stop(world, name);
-      const s3 = `{ endpoint = "${world.bucket.endpoint}", bucket = "b" }`;
-      world.typed.push(
-        `kill ${name}; echo '[blobs] s3 = …, cache = "0"' >> ${name}/config/config.toml`,
-      );
-      await appendFile(join(home, "config", "config.toml"), `\n[blobs]\ns3 = ${s3}\ncache = "0"\n`);
-      const keys = '{ "accessKeyId": "a", "secretAccessKey": "s" }';
-      await writeFile(join(home, "config", "keys", "s3.json"), keys, { mode: 0o600 });
-      await start(world, name);
-    },
-  },
-  "the bucket is away": {
-    weight: 2,
-    when: ({ stopped }) => stopped.size === 0,
-    run: async (world, random) => {
-      world.bucket.fault = random.below(2) === 0 ? "gone" : "login";
-      world.typed.push(`# the bucket is away for a second (${world.bucket.fault})`);
-      // Meanwhile, people read from the hosts that keep their content there.
-      const tree = world.model.files.has("large") ? "large" : [...world.model.files.keys()][0];
-      const from = world.hosts.flatMap(({ name, url, isRunning }) =>
-        isRunning && world.inBucket.has(name) ? [url] : [],
-      );
-      for (const server of tree === undefined ? [] : from) {
-        const into = join(world.directory, `got-${random.next()}`);
-        const asked = ["--genesis", world.net.genesisFile, "--from", server];
-        await world
-          .run(["get", tree ?? "", into, ...asked], [], { killAfterMs: 1000 })
-          .catch(() => undefined);
-      }
-      await sleep(1000);
-      world.bucket.fault = undefined;
     },
   },
 } as const satisfies Record<string, Operation>;

@@ -31,13 +31,13 @@ async function endsByItself({ model, honest }: World): Promise<boolean> {
 }
 
 /** Waits for the next epoch, which has what was planned. */
-async function entered(world: World): Promise<void> {
+export async function entered(world: World): Promise<void> {
   const { model } = world;
   Object.assign(model, model.planned ?? {}, { epoch: model.epoch + 1, planned: undefined });
   await inEpoch(world);
 }
 
-async function endEpoch(world: World): Promise<void> {
+export async function endEpoch(world: World): Promise<void> {
   const before = await keysOf(world);
   await world.type("epoch", "end", ...world.signing());
   await entered(world);
@@ -112,7 +112,7 @@ async function refound(world: World, random: Prng): Promise<void> {
 }
 
 /** Has a new host become a writer with the next epoch, by this change. Returns its name once it is ready. */
-async function joined(
+export async function joined(
   world: World,
   name: string,
   change: (request: string) => readonly string[],

@@ -198,6 +198,33 @@ const stories: readonly Story[] = [
       "publish",
     ],
   },
+  {
+    says: "a bucket is not mounted while somebody reads a file that is only there",
+    consensus: "dag",
+    steps: ["move a host's content to a bucket", { name: "the bucket is away", seed: 0 }],
+  },
+  {
+    says: "a bucket says that an upload in parts failed, with 200",
+    consensus: "dag",
+    steps: ["move a host's content to a bucket", "the bucket fails to join the parts of a file"],
+  },
+  {
+    says: "a writer missed a write, a liar denies it, and the two others are replaced",
+    consensus: "dag",
+    lie: "forget",
+    steps: ["replace two writers while a third one lacks a register"],
+  },
+  {
+    says: "a liar shows one writer a second opening of each view",
+    consensus: "pbft",
+    lie: "reopen",
+    steps: ["a quiet while", "append by another run"],
+  },
+  {
+    says: "a writer kept its keys in one epoch, and restarts while the next one ends",
+    consensus: "dag",
+    steps: ["a writer misses the end of one epoch, and restarts during the next"],
+  },
   // These take longest, and `npm test` leaves them out.
   {
     says: "a network is refounded, refounded again, and splits",

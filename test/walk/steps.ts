@@ -4,7 +4,9 @@ import { Appender } from "../../src/app/client/index.ts";
 import type { Prng } from "../../src/core/base/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import { accidents } from "./accidents.ts";
+import { buckets } from "./buckets.ts";
 import { embargoes } from "./embargoes.ts";
+import { handOvers } from "./hand-overs.ts";
 import { jointKeys } from "./joint-keys.ts";
 import { members } from "./members.ts";
 import type { Operation } from "./operation.ts";
@@ -110,7 +112,9 @@ export const operations = {
   ...embargoes,
   ...jointKeys,
   ...members,
+  ...handOvers,
   ...accidents,
+  ...buckets,
   ...splits,
   ...strangers,
   "registers are read together": {

@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { BroadcastReader } from "../../src/app/broadcast/index.ts";
 import type { MirrorClient } from "../../src/app/client/index.ts";
-import { registersOf } from "../../src/app/registers/index.ts";
 import { Prng } from "../../src/core/base/index.ts";
 import { until } from "../support/until.ts";
 import { disturb } from "./accidents.ts";
+import { compareBucket } from "./buckets.ts";
 import { compareEmbargoes } from "./embargoes.ts";
+import { compareRegisters } from "./registers.ts";
 import { drawSteps, operationOf, type WalkStep } from "./steps.ts";
 import { type Ground, type Setting, sameText, World } from "./world.ts";
 
@@ -44,16 +45,6 @@ async function compareMessages({ model, servers, net }: World): Promise<void> {
   assert.fail(`message ${last} cannot be read`);
 }
 
-async function compareRegisters({ model, servers, net }: World): Promise<void> {
-  const client = registersOf(net.trust, { servers });
-  for (const [name, value] of model.registers) {
-    const { record } = await client.read(name);
-    const found = record?.value && Buffer.from(record.value).toString();
-    if (model.unsure.delete(name) && found === undefined) model.registers.set(name, undefined);
-    else assert.equal(found, value, `register ${name}`);
-  }
-}
-
 /** What a fresh client and one with memory must be able to read after each step. */
 async function check(world: World): Promise<void> {
   let why: unknown;
@@ -63,7 +54,6 @@ async function check(world: World): Promise<void> {
       await compareFiles(world, world.remembering);
       await compareEmbargoes(world, world.remembering);
       await compareMessages(world);
-      await compareRegisters(world);
       return true;
     } catch (error) {
       why = error;
@@ -73,8 +63,9 @@ async function check(world: World): Promise<void> {
   await until(isReadable, readableMs, "everything acknowledged is readable").catch(() => {
     throw why;
   });
+  await compareRegisters(world, readableMs);
   assert.deepEqual(world.ground.failures ?? [], [], "no host stops by itself");
-  assert.deepEqual(world.bucket.deleted, [], "nobody deletes content in the bucket");
+  await compareBucket(world);
   // A liar that was replaced is known by its key only.
   const liars = world.net.trust.network.writers
     .filter(({ name }) => world.model.liars.has(name))
@@ -203,7 +194,8 @@ export interface Walk {
 export function walkOf(seed: number, steps: number): Walk {
   const random = new Prng(seed);
   const consensus = ["dag", "dag", "pbft", "collector"][random.below(4)] ?? "dag";
-  const lie = [undefined, undefined, ...lies][random.below(2 + lies.length)];
+  const possible = consensus === "dag" ? lies : ([...lies, "reopen"] as const);
+  const lie = [undefined, undefined, ...possible][random.below(2 + possible.length)];
   const drawn = drawSteps(random, steps);
   const isSmall = consensus === "dag" && lie === undefined && random.below(2) === 0;
   const setting = { seed, consensus, lie, writers: isSmall ? 3 : 4 } as const;

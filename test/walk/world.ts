@@ -44,6 +44,9 @@ export interface Model {
   readonly invented: Set<string>;
   /** Hosts that lie, as long as they run. */
   readonly liars: ReadonlySet<string>;
+  readonly lie: HostFault | undefined;
+  /** Hosts that keep their content in the bucket. */
+  readonly inBucket: Set<string>;
 }
 
 /** Whether all writers are up, honest and on time. Then one of them may fail. */
@@ -114,8 +117,10 @@ export interface Ground {
   backup(home: string): Promise<() => Promise<void>>;
   /** Makes the clock of a running host wrong, if that is possible here. */
   readonly setClock?: (host: string, aheadMs: number) => void;
-  /** Cuts a running host off from all others until the returned function is called, if that is possible here. */
-  readonly cutOff?: (host: string) => () => void;
+  /** Cuts running hosts off from some others or from all until the returned function is called, or until the next cut. */
+  readonly cutOff?: (hosts: readonly string[], from?: readonly string[]) => () => void;
+  /** Gives a host faster lines than all others have, if that is possible here. */
+  readonly favour?: (host: string) => void;
   /** Why hosts could not continue, if that is known here. */
   readonly failures?: readonly string[];
   /** Length of a quiet while, milliseconds. */
@@ -136,12 +141,10 @@ export class World {
   readonly bucket: MemoryBucket;
   /** Host → how to put back a copy of its data. */
   readonly backups = new Map<string, () => Promise<void>>();
-  /** Hosts that keep their content in the bucket. */
-  readonly inBucket = new Set<string>();
   #files = 0;
 
   private constructor(
-    { net, bucket, liars }: Pick<World, "net" | "bucket"> & Pick<Model, "liars">,
+    { net, bucket, ...lying }: Pick<World, "net" | "bucket"> & Pick<Model, "liars" | "lie">,
     directory: string,
     ground: Ground,
   ) {
@@ -167,7 +170,8 @@ export class World {
       invented: new Set(),
       holdsKey: false,
       isOver: false,
-      liars,
+      inBucket: new Set(),
+      ...lying,
     };
     this.remembering = this.reader();
   }
@@ -178,9 +182,12 @@ export class World {
     // If there are primaries, the first writer is the first one in each epoch.
     const liar = consensus === "dag" ? "w1" : "w0";
     const liars = lie === undefined ? {} : { [liar]: lie };
+    // Its attack is a race, which it must win in every view.
+    if (lie === "reopen") ground.favour?.(liar);
     const net = await ground.found({ writers, readers: 1, consensus, liars });
     const bucket = await MemoryBucket.open();
-    const world = new World({ net, bucket, liars: new Set(Object.keys(liars)) }, directory, ground);
+    const lying = { liars: new Set(Object.keys(liars)), lie };
+    const world = new World({ net, bucket, ...lying }, directory, ground);
     world.typed.push(`smalti testnet --writers ${writers} --readers 1`);
     if (lie !== undefined) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
     return world;

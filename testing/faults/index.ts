@@ -7,6 +7,7 @@ import { loadKeyFile } from "../../src/io/files/index.ts";
 import { corrupted, hiding, lying, stale, twoFaced } from "./gateway.ts";
 import { keysIn } from "./keys.ts";
 import { type Bend, equivocating, withholding } from "./links.ts";
+import { reopening } from "./openings.ts";
 import { over } from "./over.ts";
 import { forgetful } from "./registers.ts";
 
@@ -48,6 +49,8 @@ export async function lyingOutside(kind: LieKind, directory: string): Promise<Ou
           }),
         ),
       };
+    case "reopen":
+      return reopening(outside, keysIn(home.keysDirectory));
     case "forget": {
       const signer = await keyOf("node");
       const lie = forgetful(keysIn(home.keysDirectory), signer);

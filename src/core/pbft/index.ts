@@ -1,4 +1,4 @@
-export { makeBatch, readBatch } from "./batch.ts";
+export { genesisBatch, makeBatch, nextBatch, readBatch, requestMaker } from "./batch.ts";
 export { readCertificate } from "./certificate.ts";
 export { votingForVerifiers, votingOf } from "./configure.ts";
 export { votingForJudges } from "./judge-only.ts";
@@ -10,4 +10,4 @@ export {
 } from "./messages.ts";
 export { collector, pbft, pbftConfigOf } from "./protocol.ts";
 export { changeBytes } from "./view-change.ts";
-export { genesisTip, type Vote, verifyCertificate, voteBytes } from "./vote.ts";
+export { genesisTip, isHigher, type Vote, verifyCertificate, voteBytes } from "./vote.ts";
