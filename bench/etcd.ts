@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePorts } from "../src/app/setup/index.ts";
+import { freePorts } from "../src/app/setup/ports.ts";
 import { endChild, endsWithUs } from "../test/support/children.ts";
 import { until } from "../test/support/net.ts";
 

@@ -259,6 +259,11 @@ if (isQuick || what === "long")
       args: ["--config", ".dependency-cruiser.mjs", "src", "sim", "testing", "test", "bench"],
     },
     { title: "no dead exports, no undeclared packages (knip)", command: bin("knip"), args: [] },
+    {
+      title: "no code that only tests use (knip)",
+      command: bin("knip"),
+      args: ["--production", "--include", "files,exports"],
+    },
   );
 if (!isQuick)
   await steps(

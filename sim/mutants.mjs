@@ -370,8 +370,8 @@ export const mutants = [
   },
   {
     file: "core/broadcast/state-transfer.js",
-    find: "Math.max(nowMs + leastWaitMs, this.#asked?.untilMs ?? this.#laggingSinceMs + patienceMs)",
-    put: "(this.#asked?.untilMs ?? this.#laggingSinceMs + patienceMs)",
+    find: "Math.max(nowMs + leastWaitMs, this.#asked?.untilMs ?? this.#laggingSinceMs + this.#pace.patienceMs)",
+    put: "(this.#asked?.untilMs ?? this.#laggingSinceMs + this.#pace.patienceMs)",
     says: "wakes in the past",
   },
   {

@@ -4,7 +4,7 @@ export const walkMutants = [
     file: "app/store/archive.js",
     find: "if (latest !== undefined)\n            yield toHex(latest);",
     put: "",
-    also: ["app/store/archive.js", "yield policyDigest(state.value.policy);", ";"],
+    also: ["app/store/archive.js", "yield policyDigest(certified.policy);", ";"],
     says: "the newest leaf names another policy than the state that is served",
     by: "walk",
   },

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { homeOf, loadConfig, loadGenesis } from "../app/config/index.ts";
-import { type FsckReport, fsck } from "../app/node/index.ts";
+import { type FsckReport, fsck } from "../app/fsck/index.ts";
 import { CodedError } from "../core/base/index.ts";
 import { pc } from "./colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "./context.ts";

@@ -4,7 +4,7 @@ import { hasColours, pc } from "./colours.ts";
 import { printable, printableJson } from "./printable.ts";
 
 export { exitCodeOf, exitCodes } from "./exit-codes.ts";
-export { printable, printableJson } from "./printable.ts";
+export { printable } from "./printable.ts";
 
 export type Format = "table" | "json";
 

@@ -9,7 +9,6 @@ import {
   Gossip,
   isAhead,
   noProgress,
-  PeerView,
   Places,
   type Progress,
   Ration,
@@ -18,6 +17,7 @@ import {
   signRecord,
 } from "../../src/core/broadcast/index.ts";
 import { isCurrent, nextMadeS, readRecord } from "../../src/core/broadcast/mirror-record.ts";
+import { PeerView } from "../../src/core/broadcast/peer-view.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 
 const { signer, verifier } = signaturesOf(false);

@@ -1,12 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../src/core/base/index.ts";
-import {
-  chainBetween,
-  type Deed,
-  happenedBefore,
-  vectorClocks,
-} from "../../src/core/time/index.ts";
+import { happenedBefore } from "../../src/core/time/causality.ts";
+import { chainBetween, type Deed, vectorClocks } from "../../src/core/time/index.ts";
 
 /** Draws what some authors did, each after it had seen some of what the others did. */
 function draw(random: Prng): Deed[] {

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Digest, defined } from "../../src/core/base/index.ts";
+import { verifyCommitRange } from "../../src/core/dag/commit-range.ts";
 import {
   type CommitRange,
   type SignedHeader,
   type VerifiedBlock,
-  verifyCommitRange,
   verifySignedHeader,
 } from "../../src/core/dag/index.ts";
 import { forge } from "../support/dag-forge.ts";

@@ -4,6 +4,7 @@ import { Author, Digest, limits, Round } from "../../src/core/base/index.ts";
 import { decode, encode } from "../../src/core/codec/index.ts";
 import { segmentOf } from "../../src/core/consensus/index.ts";
 import { commitValue, genesisCommitDigest } from "../../src/core/dag/commit.ts";
+import { verifyCommitRange } from "../../src/core/dag/commit-range.ts";
 import {
   commitDigest,
   type DagEffect,
@@ -12,7 +13,6 @@ import {
   refKey,
   type VerifiedBlock,
   verifyBlock,
-  verifyCommitRange,
 } from "../../src/core/dag/index.ts";
 import { WaitingRoom } from "../../src/core/dag/waiting-room.ts";
 import {
@@ -199,7 +199,7 @@ test("the leader time-out ends although the clock stepped back an hour", () => {
   );
 });
 
-test("after commit sync a host asks for the tips it dropped while it lagged", () => {
+test("after state transfer a host asks for the tips it dropped while it lagged", () => {
   const { net, range } = ranNet((k) => `m${k}`, 200);
   assert.ok(
     range.commits.length > limits.commitLagMax,

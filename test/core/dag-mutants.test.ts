@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkRule, mayStall } from "../../src/core/dag/index.ts";
+import { mayStall } from "../../src/core/dag/index.ts";
+import { checkRule } from "../../src/core/dag/rows.ts";
 import { mutants, rows, slowMutants, withoutWeakRung } from "../support/dag-rows.ts";
 import { disagreement, optionsOf, type Row } from "../support/dag-trial.ts";
 import { ruleOf } from "../support/dag-world.ts";

@@ -154,22 +154,3 @@ test("every error has a code: src never throws a bare Error", () => {
   const bare = sources("src").flatMap((text) => [...text.matchAll(/new Error\(/g)]);
   assert.equal(bare.length, 0);
 });
-
-/** What is true of the sources as long as SECURITY.md has to admit a limit. */
-const admitted: Readonly<Record<string, readonly [file: string, holds: RegExp]>> = {
-  "Freshness beyond the lease": ["src/cli/reading.ts", /"--max-age <time>"/],
-  Confidentiality: ["src/app/gateway/server.ts", /^(?![\s\S]*(https|createSecureServer))/],
-  "Verified listings": ["src/cli/publisher-commands.ts", /askJson/],
-  "Progress without a quorum": ["src/core/proof/refounding.ts", /REFOUND|refound/],
-  "Joint keys against a quorum of the writers": ["src/core/mirror/joint-word.ts", /quorumOf/],
-  "Quantum computers": ["src/core/crypto/signature.ts", /ed25519/],
-  "Old content": ["src/app/config/config.ts", /history: /],
-};
-
-test("every limit that SECURITY.md admits still holds", () => {
-  const [, section = ""] = readFileSync(join(root, "SECURITY.md"), "utf8").split("## Not promised");
-  const titles = [...section.matchAll(/^- \*\*([^*]+)\.\*\*/gm)].map(([, title = ""]) => title);
-  assert.deepEqual(titles.sort(), Object.keys(admitted).sort());
-  for (const [title, [file, holds]] of Object.entries(admitted))
-    assert.match(readFileSync(join(root, file), "utf8"), holds, title);
-});

@@ -1,16 +1,16 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
+import { decodeEvidence } from "../../src/core/accountability/evidence.ts";
 import {
-  decodeEvidence,
   type Evidence,
   encodeEvidence,
   evidenceId,
   evidenceKinds,
   filePathOf,
   judge,
-  signatureBase,
 } from "../../src/core/accountability/index.ts";
+import { signatureBase } from "../../src/core/accountability/receipt.ts";
 import { equalBytes, flagDays } from "../../src/core/base/index.ts";
 import { encode, type Value } from "../../src/core/codec/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";

@@ -4,7 +4,6 @@ import { describe, test } from "node:test";
 import fc from "fast-check";
 import {
   bigEndian,
-  compareBytes,
   Digest,
   fromBase64,
   fromHex,
@@ -53,7 +52,7 @@ describe("bytes", () => {
     fc.assert(
       fc.property(fc.nat(2 ** 31 - 1), fc.nat(2 ** 31 - 1), (a, b) => {
         assert.equal(readBigEndian(bigEndian(a, 6)), a);
-        assert.equal(Math.sign(compareBytes(bigEndian(a, 6), bigEndian(b, 6))), Math.sign(a - b));
+        assert.equal(Math.sign(Buffer.compare(bigEndian(a, 6), bigEndian(b, 6))), Math.sign(a - b));
       }),
     );
   });

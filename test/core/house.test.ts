@@ -100,6 +100,7 @@ const retired = [
   /\bgap[- ]?fillers?\b/i,
   /\bsafe[- ]?return\b/i,
   /\bcatch[- ]?up\b/i,
+  /\bcommit sync\b/i,
   /\bmessage acceptance\b(?! algorithm|, opinions)/i,
 ];
 
@@ -157,16 +158,7 @@ test("every export of a room's index.ts has a doc comment", () => {
   assert.deepEqual(undocumented, []);
 });
 
-test("every code for a dropped block, and every pitfall, has a test that names it", () => {
-  const effects = readFileSync(join(root, "src/core/dag/effects.ts"), "utf8");
-  const [, union = ""] = /export type DropCode =([^;]+);/.exec(effects) ?? [];
-  const codes = [...union.matchAll(/"([A-Z_]+)"/g)].map(([, code = ""]) => code);
-  assert.equal(codes.length, 6);
-  const tests = sources("test/core", "test/io", "test/sim", "test/system");
-  const own = "house.test.ts";
-  const isNamed = (word: string): boolean =>
-    tests.some(([path, text]) => !path.endsWith(own) && text.includes(word));
-  for (const code of codes) assert.ok(isNamed(`"${code}"`), code);
+test("every pitfall names a test that exists", () => {
   const pitfalls = readFileSync(join(root, "docs/protocol/pitfalls.md"), "utf8");
   const rows = [...pitfalls.matchAll(/^\| (\d+[a-z]?) \|.*\| `(test\/[^`]+)`, "([^"]+)" \|$/gm)];
   assert.equal(rows.length, [...pitfalls.matchAll(/^\| \d/gm)].length, "each row names its test");

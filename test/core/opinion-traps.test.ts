@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FixedTimeout } from "../../src/core/opinion/index.ts";
+import { FixedTimeout } from "../../src/core/opinion/detector.ts";
 
 const strict = { suspectAfterMs: 1000, deadAfterMs: 30_000 };
 

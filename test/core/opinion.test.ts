@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
 import { Author } from "../../src/core/base/index.ts";
+import type { PhiAccrual } from "../../src/core/opinion/detector.ts";
 import {
   type DetectorChoice,
   defaultDetector,
-  detectorOf,
   type Observation,
   type Opinion,
-  type PhiAccrual,
   Watch,
 } from "../../src/core/opinion/index.ts";
+import { detectorOf } from "../../src/core/opinion/watch.ts";
 
 type Kind = DetectorChoice["detector"];
 const timed: readonly Kind[] = ["fixed", "adaptive"];

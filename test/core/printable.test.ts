@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
-import { printable, printableJson } from "../../src/cli/output.ts";
+import { printable, printableJson } from "../../src/cli/printable.ts";
 
 const esc = String.fromCharCode(27);
 const unseen = `${esc}\u007f\u009b\u202e\u200e\u200f\u061c\u200b\ufeff\u2060\u2028\u2029\r\u{e0041}`;

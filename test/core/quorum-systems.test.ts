@@ -2,17 +2,15 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Prng } from "../../src/core/base/index.ts";
 import {
-  failProneSystem,
   gridSystem,
-  isEnoughShared,
   type Members,
-  membersNeeded,
   mGridSystem,
   Probe,
   type QuorumKind,
   type QuorumSystem,
   thresholdSystem,
 } from "../../src/core/quorum/index.ts";
+import { membersNeeded } from "../../src/core/quorum/system.ts";
 
 const kinds = ["dissemination", "masking", "opaque"] as const;
 const range = (n: number): number[] => Array.from({ length: n }, (_, i) => i);
@@ -29,6 +27,19 @@ function drawn(system: QuorumSystem, random: Prng): Members {
   );
   assert.ok(!quorum.some((one) => avoid.has(one)) && system.isQuorum(new Set(quorum)));
   return new Set(quorum);
+}
+
+/** Whether two quorums share enough members for the kind, whichever `f` members lie. */
+function isEnoughShared(
+  kind: QuorumKind,
+  [a, b]: readonly [Members, Members],
+  { f }: { f: number },
+) {
+  const shared = [...a].filter((one) => b.has(one)).length;
+  if (kind === "dissemination") return shared > f;
+  if (kind === "masking") return shared > 2 * f;
+  // Honest members with the newest value outnumber liars and stale members together.
+  return shared - f >= f + (b.size - shared);
 }
 
 describe("quorum systems", () => {
@@ -101,32 +112,6 @@ describe("quorum systems", () => {
     }
     assert.ok(Math.abs(system.availability(0.1) - sum) < 1e-9);
     assert.ok(thresholdSystem({ kind: "dissemination", n: 4, f: 1 }).availability(0.01) > 0.999);
-  });
-
-  test("fail-prone sets: all members outside one set are a quorum, unless sets cover all", () => {
-    const random = new Prng(9);
-    const sets = [[0, 1], [2, 3], [4], [5], [6]].map((set) => new Set(set));
-    for (const kind of ["dissemination", "masking"] as const) {
-      const system = failProneSystem({ kind, n: 7, sets });
-      assert.ok(system.ok);
-      for (const avoid of sets) {
-        const quorum = system.value.choose({ order: range(7), avoid, prefer: nobody });
-        assert.ok(quorum !== undefined, "a quorum is left");
-        const other = system.value.choose({
-          order: range(7),
-          avoid: random.shuffled(sets)[0] ?? nobody,
-          prefer: nobody,
-        });
-        assert.ok(isEnoughShared(kind, [new Set(quorum), new Set(other)], { sets }));
-      }
-    }
-    const bad = failProneSystem({
-      kind: "dissemination",
-      n: 4,
-      sets: [new Set([0, 1]), new Set([2]), new Set([3])],
-    });
-    assert.ok(!bad.ok && bad.error.code === "COVERED");
-    assert.match(bad.error.detail, /0 1 and 2 and 3/);
   });
 
   test("a probe asks one quorum, and replaces members that are silent", () => {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Command } from "commander";
-import { configSchema } from "../../src/app/config/index.ts";
+import { schema as configSchema } from "../../src/app/config/config.ts";
 import { formatGenesis } from "../../src/app/genesis/index.ts";
 import { openAdmin } from "../../src/app/node/admin.ts";
 import { openGateway } from "../../src/app/node/http.ts";

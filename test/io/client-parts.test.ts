@@ -8,16 +8,16 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
+import { HashPool } from "../../src/app/client/hash-pool.ts";
 import {
-  HashPool,
   isLikeLocal,
   overlapOf,
   type Plan,
   planPublish,
-  rootOfLeaves,
   ScanCache,
   scanDirectory,
 } from "../../src/app/client/index.ts";
+import { rootOfLeaves } from "../../src/app/client/local-root.ts";
 import { ServerPool } from "../../src/app/client/server-pool.ts";
 import { CodedError, type Digest, limits, Prng } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";

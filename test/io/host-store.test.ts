@@ -4,7 +4,8 @@ import { planOf, SimBlobStore, SimDisk, SimStateStore, World } from "../../sim/i
 import { type HostStore, keepSplit, openHostStore, splitsIn } from "../../src/app/store/index.ts";
 import { Author, Digest, limits, Prng } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
-import { blockRecord, nameOf } from "../../src/core/dag/index.ts";
+import { nameOf } from "../../src/core/dag/index.ts";
+import { blockRecord } from "../../src/core/dag/records.ts";
 import { type HostRecovery, initialState } from "../../src/core/replica/index.ts";
 import { createGuard } from "../../src/io/files/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";

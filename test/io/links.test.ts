@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { describe, mock, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Scheduler, SimNetwork } from "../../sim/index.ts";
-import { freePorts } from "../../src/app/setup/index.ts";
+import { freePorts } from "../../src/app/setup/ports.ts";
 import { Author, Prng, type PublicKey } from "../../src/core/base/index.ts";
 import { openLinks } from "../../src/io/transport/index.ts";
 

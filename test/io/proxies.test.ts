@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseConfig } from "../../src/app/config/index.ts";
+import { parseConfig } from "../../src/app/config/config.ts";
 import { configureServer, listenOn } from "../../src/app/gateway/index.ts";
 
 async function addressSeen(proxies: readonly string[], forwarded: string): Promise<string> {

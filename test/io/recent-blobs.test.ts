@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sha256 } from "../../src/core/crypto/index.ts";
-import { RecentBlobs } from "../../src/io/storage/index.ts";
+import { RecentBlobs } from "../../src/io/storage/recent-blobs.ts";
 
 const digestOf = (i: number) => sha256(Buffer.from(`${i}`));
 

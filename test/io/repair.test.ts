@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { repair } from "../../src/app/node/fsck.ts";
+import { repair } from "../../src/app/fsck/fsck.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import { openBlobStore, openStateStore } from "../../src/io/storage/index.ts";
 import { serveFor } from "../support/local-server.ts";

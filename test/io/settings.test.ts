@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { parseConfig } from "../../src/app/config/index.ts";
+import { parseConfig } from "../../src/app/config/config.ts";
 
 const file = 'version = 1\nrole = "reader"\n[http]\nlisten = "127.0.0.1:1"\nnames = ["stable"]\n';
 

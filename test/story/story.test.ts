@@ -3,7 +3,7 @@ import { appendFile, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import type { EpochReport, HostStatus } from "../../src/app/gateway/index.ts";
-import { freePorts } from "../../src/app/setup/index.ts";
+import { freePorts } from "../../src/app/setup/ports.ts";
 import { joinerOf } from "../support/joiner.ts";
 import { type HostProcess, Net, until } from "../support/net.ts";
 import { unpackRelease } from "../support/released.ts";

@@ -1,5 +1,6 @@
 import { Author, limits, Prng } from "../../src/core/base/index.ts";
 import { type AcceptedBatch, segmentOf } from "../../src/core/consensus/index.ts";
+import { verifyCommitRange } from "../../src/core/dag/commit-range.ts";
 import {
   type Commit,
   type DagConfig,
@@ -10,7 +11,6 @@ import {
   refKey,
   type VerifiedBlock,
   verifyBlock,
-  verifyCommitRange,
 } from "../../src/core/dag/index.ts";
 import { machineOf } from "./dag-forge.ts";
 import { fakeVerifier } from "./dag-world.ts";
@@ -44,13 +44,13 @@ interface Delivery {
   readonly run: () => void;
 }
 
-/** A small asynchronous network with reordering, loss, crashes, two-faced writers and the commit sync of hosts. */
+/** A small asynchronous network with reordering, loss, crashes, two-faced writers and the state transfer of hosts. */
 export class DagNet {
   readonly faces: Face[] = [];
   readonly config: DagConfig;
   readonly random: Prng;
   violation: string | undefined;
-  /** Number of commits that came from commit sync instead of a host's own decision. */
+  /** Number of commits that came from state transfer instead of a host's own decision. */
   adopted = 0;
   now = 10_000;
   loss: number;

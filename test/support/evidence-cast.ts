@@ -24,6 +24,7 @@ import {
   type Verifier,
   writeNote,
 } from "../../src/core/crypto/index.ts";
+import { headerBodyDigest } from "../../src/core/dag/block.ts";
 import {
   blockSigningBytes,
   type DagMisbehaviour,
@@ -31,7 +32,6 @@ import {
   encodeHeader,
   genesisRef,
   type Header,
-  headerBodyDigest,
   headerDigest,
   type SignedHeader,
   wireOf,

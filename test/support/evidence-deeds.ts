@@ -8,13 +8,9 @@ import { Author, Round } from "../../src/core/base/index.ts";
 import { configurationDigest } from "../../src/core/committee/index.ts";
 import { groupGenerator, sha256, signingBytes, writeElement } from "../../src/core/crypto/index.ts";
 import type { DagMisbehaviour } from "../../src/core/dag/index.ts";
-import {
-  readJointWord,
-  readShareWord,
-  signersOf,
-  signJointWord,
-  signWord,
-} from "../../src/core/mirror/index.ts";
+import { readJointWord, readShareWord, signersOf } from "../../src/core/mirror/index.ts";
+import { signJointWord } from "../../src/core/mirror/joint-word.ts";
+import { signWord } from "../../src/core/mirror/share-word.ts";
 import type { StateProof } from "../../src/core/proof/index.ts";
 import { numberProofBytes, shownProofBytes } from "../../src/core/secret/index.ts";
 import {

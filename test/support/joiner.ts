@@ -1,6 +1,6 @@
 import { appendFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { freePorts } from "../../src/app/setup/index.ts";
+import { freePorts } from "../../src/app/setup/ports.ts";
 import { HostProcess, type Net, smalti } from "./net.ts";
 
 /** Creates a new host that asks to become a writer. Returns it, not started, with the file of its request. */

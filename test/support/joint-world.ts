@@ -23,7 +23,6 @@ import {
   encodeTimeUp,
   JointHolder,
   type JointSaying,
-  jointWordId,
   type MirrorEvent,
   type MirrorState,
   messageKinds,
@@ -33,11 +32,10 @@ import {
   signaturesFor,
   signChange,
   signersOf,
-  signJointWord,
   signUpdate,
   type Want,
 } from "../../src/core/mirror/index.ts";
-import { aboutDealing } from "../../src/core/mirror/joint-word.ts";
+import { aboutDealing, jointWordId, signJointWord } from "../../src/core/mirror/joint-word.ts";
 import { initialState, mirrorConfigOf } from "../../src/core/replica/index.ts";
 import {
   type DealtNumber,

@@ -1,7 +1,8 @@
 import { copyFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { SplitsReport } from "../../src/app/gateway/index.ts";
-import { createHome, freePorts } from "../../src/app/setup/index.ts";
+import { createHome } from "../../src/app/setup/index.ts";
+import { freePorts } from "../../src/app/setup/ports.ts";
 import { appendVia } from "./load.ts";
 import { HostProcess, type Net, type Ran, smalti, until } from "./net.ts";
 

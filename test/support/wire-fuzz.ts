@@ -5,8 +5,8 @@ import { Author, limits, Prng, Round } from "../../src/core/base/index.ts";
 import { decode, encode, type Value } from "../../src/core/codec/index.ts";
 import { segmentOf } from "../../src/core/consensus/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
+import { blockParts } from "../../src/core/dag/block.ts";
 import {
-  blockParts,
   blockSigningBytes,
   dagConfigOf,
   genesisRef,

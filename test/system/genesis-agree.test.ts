@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { freePorts } from "../../src/app/setup/index.ts";
+import { freePorts } from "../../src/app/setup/ports.ts";
 import { Participant } from "../../src/core/agreement/index.ts";
 import { jsonPart, type PublicKey } from "../../src/core/base/index.ts";
 import { Ed25519Verifier, sha256 } from "../../src/core/crypto/index.ts";

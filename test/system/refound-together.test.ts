@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { freePorts } from "../../src/app/setup/index.ts";
+import { freePorts } from "../../src/app/setup/ports.ts";
 import { createKeyFile, type LoadedKey } from "../../src/io/files/index.ts";
 import { joinerOf } from "../support/joiner.ts";
 import { startNet, until } from "../support/net.ts";

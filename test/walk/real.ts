@@ -1,5 +1,5 @@
 import { type RunningNode, startNode } from "../../src/app/node/index.ts";
-import { freePorts } from "../../src/app/setup/index.ts";
+import { freePorts } from "../../src/app/setup/ports.ts";
 import { startTestNetwork } from "../../testing/network/index.ts";
 import { smalti } from "../support/net.ts";
 import { backup } from "./backup.ts";

@@ -82,7 +82,7 @@ async function check(world: World): Promise<void> {
 /** Time within which a host that was away must have everything, milliseconds. */
 const wholeMs = 60_000;
 
-/** At the end, all hosts are up, and each honest one alone must give everything. */
+/** At the end, all hosts are up, and each honest one alone must give everything. Then its data must be sound. */
 export async function checkEach(world: World): Promise<void> {
   const { model, hosts } = world;
   for (const name of model.wrongClocks) world.ground.setClock?.(name, 0);
@@ -110,6 +110,10 @@ export async function checkEach(world: World): Promise<void> {
     await until(isWhole, wholeMs, `${name} has everything`).catch((error: unknown) => {
       throw new Error(`${String(error)}: ${why}`);
     });
+  }
+  for (const host of kept) {
+    await host.kill();
+    await world.run(["fsck", "--home", host.home]);
   }
 }
 

@@ -29,7 +29,6 @@ export {
 export { EpochTrust, HopFile, verifyAcrossEpochs } from "./epoch-trust.ts";
 export { type FoundHop, hopsFrom } from "./epochs.ts";
 export { ExportError, type ExportResult, exportTree, isUnfinished } from "./export-tree.ts";
-export { HashPool } from "./hash-pool.ts";
 export { checkAge } from "./head-age.ts";
 export {
   ForkError,
@@ -41,7 +40,6 @@ export {
 export { type HeldFile, holdersOf } from "./holders.ts";
 export { steadily, transferMs } from "./large-blob.ts";
 export { LocalTreeError } from "./local-error.ts";
-export { rootOfLeaves } from "./local-root.ts";
 export { type LocalLeaf, scanDirectory, scanFile } from "./local-tree.ts";
 export { AbsentError, MirrorClient } from "./mirror-client.ts";
 export type { Witnessed } from "./observed.ts";

@@ -9,7 +9,7 @@ import {
 } from "../../core/base/index.ts";
 import { firstEpochOf, lineageOf, type Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
-import { decodeState, messageKinds, stateKeys } from "../../core/mirror/index.ts";
+import { messageKinds, stateKeys } from "../../core/mirror/index.ts";
 import {
   describeGroup,
   type GroupRow,
@@ -23,7 +23,7 @@ import type { Config } from "../config/index.ts";
 import type { PlanRow, SplitsReport } from "../gateway/index.ts";
 import type { Role, WriterRole } from "../loop/index.ts";
 import type { Heads } from "../replication/index.ts";
-import { type Archive, splitsIn } from "../store/index.ts";
+import { type Archive, splitsIn, stateIn } from "../store/index.ts";
 
 interface SplitParts {
   readonly network: Network;
@@ -115,13 +115,12 @@ export class SplitDesk {
 
   #parent(): SplitParent | undefined {
     const { heads, network, store } = this.#parts;
-    const stored = store.state.get(stateKeys.certifiedState);
-    const state = stored === undefined ? undefined : decodeState(stored);
+    const state = stateIn(store.state, stateKeys.certifiedState);
     const head = heads.newest;
-    if (state?.ok !== true || head === undefined || head.due.size !== state.value.log.size)
+    if (state === undefined || head === undefined || head.due.size !== state.log.size)
       return undefined;
     const { size, root, height } = head.due;
-    const { commit, tsMs } = state.value;
+    const { commit, tsMs } = state;
     const { group, epoch } = network;
     return { group, epoch, size, root, note: head.note, height, commit, tsMs };
   }

@@ -9,8 +9,6 @@ export {
   type LieKind,
   lieKinds,
   loadConfig,
-  parseConfig,
-  schema as configSchema,
   splitEndpoint,
 } from "./config.ts";
 export { loadGenesis } from "./load-genesis.ts";

@@ -6,6 +6,7 @@ import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { type LoadedKey, loadKeyFile, lockIdentity, readSaved } from "../../io/files/index.ts";
 import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { ConfigError, parseGenesis } from "../genesis/index.ts";
+import { OwnRegisters } from "../register-service/index.ts";
 import { Neighbours, Tickets } from "../replication/index.ts";
 import {
   dataFormat,
@@ -24,7 +25,6 @@ import {
 import { createMetrics, type Log, type Metrics, openLog } from "../telemetry/index.ts";
 import { blobsOf } from "./bucket.ts";
 import type { Outside } from "./outside.ts";
-import { OwnRegisters } from "./own-registers.ts";
 import { checkRole } from "./stage.ts";
 
 /** What a host keeps from its start to its stop, over all epochs. */

@@ -39,6 +39,7 @@ import {
   type WaitingDesk,
   type Ways,
 } from "../publishing/index.ts";
+import { type OwnRegisters, registerRoutes } from "../register-service/index.ts";
 import {
   type FileIndex,
   filePlacesRoute,
@@ -46,8 +47,6 @@ import {
   neighbourRoutes,
 } from "../replication/index.ts";
 import { type JointKeyDesk, jointKeyRoutes } from "../signing/index.ts";
-import type { OwnRegisters } from "./own-registers.ts";
-import { registerRoutes } from "./register-routes.ts";
 
 /** A host in one epoch, as its public HTTP service sees it. */
 export interface Served extends GatewayHost {

@@ -1,7 +1,6 @@
 export { checkRoleKeys, SplitReachedError } from "../committee/index.ts";
 export type { CollectionReport } from "../retention/index.ts";
 export { blobsOf } from "./bucket.ts";
-export { type FsckReport, fsck } from "./fsck.ts";
 export { type RunningNode, startNode, startNodeWithin } from "./host.ts";
 export type { Served } from "./http.ts";
 export { type Outside, outside } from "./outside.ts";

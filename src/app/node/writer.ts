@@ -8,7 +8,6 @@ import {
   ok,
   type Result,
 } from "../../core/base/index.ts";
-import type { Value } from "../../core/codec/index.ts";
 import { type Segment, type Submission, segmentOf } from "../../core/consensus/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import {
@@ -166,7 +165,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
   }
 
   /** The newest records as the algorithm shows them to others. */
-  newest(): Value | undefined {
+  newest(): ReturnType<WriterHost["newest"]> {
     return this.#machine.newest();
   }
 

@@ -1,5 +1,4 @@
 export { type Agreed, type CeremonyOptions, holdCeremony, type Other } from "./ceremony.ts";
-export { freePorts } from "./ports.ts";
 export {
   checkedGenesis,
   createHome,

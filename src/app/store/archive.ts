@@ -19,7 +19,6 @@ import {
   decodeHeightRecord,
   decodeLeaf,
   decodeOutcome,
-  decodeState,
   descend,
   type Entry,
   encodeStateBody,
@@ -35,6 +34,7 @@ import {
 } from "../../core/mirror/index.ts";
 import { nodesOnTheWay, type PathProof, type Refounding } from "../../core/proof/index.ts";
 import type { StateStore } from "../../io/ports/index.ts";
+import { stateIn } from "./stored-state.ts";
 
 /** A certified checkpoint of this host's own log. */
 export interface CertifiedHead {
@@ -268,9 +268,8 @@ export class Archive {
     const record = this.height(height);
     if (record !== undefined) yield record.policy;
     // Earlier releases did not keep the latest one.
-    const certified = this.#state.get(stateKeys.certifiedState);
-    const state = certified === undefined ? undefined : decodeState(certified);
-    if (state?.ok) yield policyDigest(state.value.policy);
+    const certified = stateIn(this.#state, stateKeys.certifiedState);
+    if (certified !== undefined) yield policyDigest(certified.policy);
   }
 
   #proofAt(

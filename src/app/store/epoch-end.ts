@@ -1,27 +1,15 @@
 import { assert, equalBytes } from "../../core/base/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
 import { inclusionProof, rootOf } from "../../core/crypto/index.ts";
-import {
-  decodeState,
-  encodeState,
-  keySpaces,
-  type MirrorState,
-  padded,
-  stateKeys,
-} from "../../core/mirror/index.ts";
+import { encodeState, keySpaces, padded, stateKeys } from "../../core/mirror/index.ts";
 import { encodeHop, type Trust, walkHops } from "../../core/proof/index.ts";
 import { successorState } from "../../core/replica/index.ts";
 import { type StateStore, StorageError } from "../../io/ports/index.ts";
 import { logKeys, logSpaces } from "./keys.ts";
+import { stateIn } from "./stored-state.ts";
 
 /** The second-to-last leaf of an epoch names the next epoch. The last one is the state, as at every checkpoint. */
 const leafFromEnd = 2;
-
-function stateIn(store: StateStore, key: string = stateKeys.mirror): MirrorState | undefined {
-  const stored = store.get(key);
-  const decoded = stored === undefined ? undefined : decodeState(stored);
-  return decoded?.ok ? decoded.value : undefined;
-}
 
 /** Returns the hop out of an epoch, if this host has reached the end of the epoch and a quorum certified it. */
 export function hopAtEnd(store: StateStore, { group, epoch }: Network): Uint8Array | undefined {

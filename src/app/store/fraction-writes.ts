@@ -5,7 +5,6 @@ import {
   decodeConviction,
   decodeOutcome,
   decodeSnapshotRecord,
-  decodeState,
   encodeState,
   keySpaces,
   type MirrorState,
@@ -16,6 +15,7 @@ import { refoundedState } from "../../core/replica/index.ts";
 import { fractionState } from "../../core/split/index.ts";
 import { type StateStore, StorageError } from "../../io/ports/index.ts";
 import { logKeys, logSpaces } from "./keys.ts";
+import { stateIn } from "./stored-state.ts";
 
 type Writes = (readonly [string, Uint8Array | undefined])[];
 
@@ -25,23 +25,22 @@ type Writes = (readonly [string, Uint8Array | undefined])[];
  * later. Throws STORAGE_BEFORE_SPLIT if the state at the checkpoint is not stored.
  */
 export function fractionWrites(store: StateStore, network: Network): Writes {
-  const stored = store.get(stateKeys.certifiedState);
-  const decoded = stored === undefined ? undefined : decodeState(stored);
+  const certified = stateIn(store, stateKeys.certifiedState);
   const at = network.parent?.at;
   const isThere =
-    decoded?.ok === true &&
-    decoded.value.log.size === at?.size &&
-    equalBytes(rootOf(decoded.value.log), at.root);
+    certified !== undefined &&
+    certified.log.size === at?.size &&
+    equalBytes(rootOf(certified.log), at.root);
   if (!isThere)
     throw new StorageError(
       "STORAGE_BEFORE_SPLIT",
-      `the group begins at ${at?.size ?? "?"} leaves of the log, but the newest certified state of this host has ${decoded?.ok ? decoded.value.log.size : 0}; remove the directories "state" and "log" to follow the group from the beginning, as a reader`,
+      `the group begins at ${at?.size ?? "?"} leaves of the log, but the newest certified state of this host has ${certified?.log.size ?? 0}; remove the directories "state" and "log" to follow the group from the beginning, as a reader`,
     );
   const isRefounded = at.refounded !== undefined;
   const begin = isRefounded ? refoundedState : fractionState;
-  const { state, writes } = begin(decoded.value, network);
+  const { state, writes } = begin(certified, network);
   return [
-    ...[...removals(store, decoded.value, isRefounded)].map((key) => [key, undefined] as const),
+    ...[...removals(store, certified, isRefounded)].map((key) => [key, undefined] as const),
     ...writes,
     [stateKeys.mirror, encodeState(state)],
     // Clients get this checkpoint until the new committee has certified another one.

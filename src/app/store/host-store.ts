@@ -1,5 +1,6 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
+import type { Result } from "../../core/base/index.ts";
 import { type Author, assert, defined, limits, unreachable } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { LogRecord, Protocol, RecordName } from "../../core/consensus/index.ts";
@@ -29,11 +30,10 @@ import { logKeys } from "./keys.ts";
 import { LogIndex } from "./log-index.ts";
 import { PastBatches } from "./past-batches.ts";
 import { positionBytes, positionOf } from "./positions.ts";
-import { readable } from "./readable.ts";
-import { lastCertified, lastDue } from "./restart-points.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
 import { type EndedState, endedState } from "./state-transfer.ts";
 import { isAt, type StoredStage, stageBytes, stageIn } from "./stored-stage.ts";
+import { lastCertified, lastDue } from "./stored-state.ts";
 
 /** A peer's question that is answered from the log. */
 export type Question = Extract<HostEffect, { type: "serve-records" | "serve-range" }>;
@@ -393,4 +393,15 @@ export interface StoreParts {
   readonly state: StateStore;
   readonly blobs: BlobStore;
   readonly log: RecordLog;
+}
+
+/**
+ * Unwraps a decoded record. Its checksum holds, so this program wrote it: if it does not decode, the log is damaged.
+ */
+function readable<T>(result: Result<T>): T {
+  if (result.ok) return result.value;
+  throw new StorageError(
+    "STORAGE_LOG_CORRUPT",
+    `a record of the log cannot be decoded: ${result.error.detail}`,
+  );
 }

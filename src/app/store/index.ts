@@ -30,3 +30,4 @@ export {
   unfinishedTransfer,
 } from "./state-transfer.ts";
 export { isAt, type StoredStage, stageIn } from "./stored-stage.ts";
+export { stateIn } from "./stored-state.ts";

@@ -1,8 +1,7 @@
-import { assert, defined, equalBytes, type Result } from "../../core/base/index.ts";
+import { assert, defined, equalBytes } from "../../core/base/index.ts";
 import { lineageOf, type Network, type NetworkParent } from "../../core/committee/index.ts";
 import { rootOf, type Verifier } from "../../core/crypto/index.ts";
 import {
-  decodeState,
   EncodedChanges,
   encodeState,
   type MirrorState,
@@ -28,6 +27,7 @@ import {
   snapshotHere,
 } from "./state-transfer.ts";
 import { isAt, stageIn } from "./stored-stage.ts";
+import { stateIn } from "./stored-state.ts";
 
 /** Batches read at a time. */
 const batchesAtOnce = 100;
@@ -41,12 +41,6 @@ interface Way {
   readonly epochs: readonly Network[];
   /** The snapshot with which the first of them began; `undefined` for the initial state of the genesis. */
   readonly named: NamedSnapshot | undefined;
-}
-
-function stateIn({ state }: HostStore, key: string): MirrorState | undefined {
-  const stored = state.get(key);
-  const decoded: Result<MirrorState> | undefined = stored && decodeState(stored);
-  return decoded?.ok ? decoded.value : undefined;
 }
 
 /**
@@ -84,7 +78,7 @@ export async function rewind(
  */
 function isBeyond(store: HostStore, next: Network): boolean {
   const at = defined(next.parent, "it follows an epoch").at;
-  const state = stateIn(store, stateKeys.mirror);
+  const state = stateIn(store.state);
   if (state === undefined || state.log.size > at.size) return state !== undefined;
   return state.commit.index > at.commit.index && !hasReached(store.state, next);
 }
@@ -168,7 +162,7 @@ async function execute(
   const { state, blobs } = store;
   const lists = new Map<string, EncodedChanges>();
   const executor = new Executor(
-    defined(stateIn(store, stateKeys.mirror), "it has just been written"),
+    defined(stateIn(store.state), "it has just been written"),
     mirrorConfigOf(network, verifier),
     { get: (key) => state.get(key), changes: (digest) => lists.get(digest) },
   );

@@ -37,6 +37,7 @@ import { logKeys } from "./keys.ts";
 import { removeKeys } from "./remove-keys.ts";
 import type { SnapshotFiles } from "./snapshot-files.ts";
 import { stageBytes } from "./stored-stage.ts";
+import { stateIn } from "./stored-state.ts";
 
 /** A snapshot of the state with which an epoch began. */
 export interface NamedSnapshot extends SnapshotRef {
@@ -252,9 +253,7 @@ export async function removeReplicated(state: StateStore): Promise<void> {
 
 /** Returns the last batch that this host executed. */
 function lastBatchIn(state: Pick<StateStore, "get">): number {
-  const stored = state.get(stateKeys.mirror);
-  const decoded = stored && decodeState(stored);
-  return decoded?.ok ? decoded.value.commit.index : 0;
+  return stateIn(state)?.commit.index ?? 0;
 }
 
 /**

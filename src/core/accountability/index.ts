@@ -1,6 +1,5 @@
 export type { Court } from "./court.ts";
 export {
-  decodeEvidence,
   type Evidence,
   encodeEvidence,
   evidenceId,
@@ -17,7 +16,6 @@ export {
   refoundingIn,
   type ServedClaim,
   type ServedReceipt,
-  signatureBase,
   signatureParams,
   signServed,
 } from "./receipt.ts";

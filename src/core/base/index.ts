@@ -12,7 +12,6 @@ export {
 } from "./brand.ts";
 export {
   bigEndian,
-  compareBytes,
   compareText,
   concatBytes,
   equalBytes,

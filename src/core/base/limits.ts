@@ -89,7 +89,7 @@ export const limits = {
   commitBlocksMax: 4096,
   /** Bytes of the blocks that one commit orders, so that it fits an answer. The next commit orders the others. */
   commitBytesMax: 33_554_432,
-  /** Commits that a host may be behind f+1 writers. Beyond that it drops blocks and catches up by commit sync. */
+  /** Commits that a host may be behind f+1 writers. Beyond that it drops blocks and catches up by state transfer. */
   commitLagMax: 200,
   /** Commits in one commit-sync or follow answer. A longer one is refused; hosts send up to five hundred. */
   syncCommitsMax: 1000,

@@ -30,17 +30,23 @@ const begun = (graceMs: number, nowMs: number): Attempt => ({
 });
 
 /** Time until another peer is asked for the same item, milliseconds. It doubles once all were asked. */
-const retryMs = { first: 400, longest: 30_000 };
+export interface RetryMs {
+  readonly first: number;
+  readonly longest: number;
+}
 
 /**
- * Chooses the peer to ask for each missing block (`dag.md` §10): first the one that named it, then random others, one
- * at a time. The most urgent blocks come first.
+ * Chooses the peer to ask for each missing record (`dag.md` §10): first the one that named it, then random others, one
+ * at a time. The most urgent records come first.
  */
 export class Fetcher {
   readonly #random: Prng;
   readonly #attempts = new Map<string, Attempt>();
 
-  constructor(random: Prng) {
+  readonly #retryMs: RetryMs;
+
+  constructor(random: Prng, retryMs: RetryMs) {
+    this.#retryMs = retryMs;
     this.#random = random;
   }
 
@@ -51,6 +57,7 @@ export class Fetcher {
     nowMs: number,
   ): readonly FetchRequest[] {
     this.#forgetArrived(wanted);
+    const { first, longest } = this.#retryMs;
     const byPeer = new Map<Author, string[]>();
     for (const item of wanted.toSorted((a, b) => a.rank - b.rank)) {
       const attempt = this.#attempts.get(item.key) ?? begun(item.graceMs?.() ?? 0, nowMs);
@@ -65,7 +72,7 @@ export class Fetcher {
       attempt.asked.add(peer);
       // All peers are asked once in quick succession. What none of them has is then requested ever more rarely.
       const rounds = Math.floor(attempt.attempts++ / Math.max(1, reachable.size));
-      attempt.nextAtMs = nowMs + Math.min(retryMs.first * 2 ** rounds, retryMs.longest);
+      attempt.nextAtMs = nowMs + Math.min(first * 2 ** rounds, longest);
     }
     assert(this.#attempts.size === wanted.length, "exactly the missing items have attempts");
     return [...byPeer].map(([peer, keys]) => ({ peer, keys }));

@@ -11,7 +11,7 @@ export {
   signRecord,
 } from "./mirror-record.ts";
 export { MissingRecords } from "./missing-records.ts";
-export { PeerView, placeOf } from "./peer-view.ts";
+export { placeOf } from "./peer-view.ts";
 export { Places } from "./places.ts";
 export { encodeProgress, isAhead, noProgress, type Progress, readProgress } from "./progress.ts";
 export { type Holder, rarestFirst } from "./rarest-first.ts";

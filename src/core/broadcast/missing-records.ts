@@ -1,5 +1,5 @@
 import { type Author, assert, limits, type Prng } from "../base/index.ts";
-import { Fetcher } from "./fetcher.ts";
+import { Fetcher, type RetryMs } from "./fetcher.ts";
 
 /** Least time until the next look at missing records, milliseconds. */
 const leastWaitMs = 20;
@@ -26,8 +26,15 @@ export class MissingRecords<Name> {
   #isNews = false;
 
   /** `keyOf` returns a text that no other name has, `graceMs` the time until a missing record is requested. */
-  constructor(random: Prng, keyOf: (name: Name) => string, graceMs = (_: Name): number => 0) {
-    this.#fetcher = new Fetcher(random);
+  constructor(
+    random: Prng,
+    keyOf: (name: Name) => string,
+    {
+      graceMs = () => 0,
+      retryMs = { first: 400, longest: 30_000 },
+    }: { readonly graceMs?: (name: Name) => number; readonly retryMs?: RetryMs } = {},
+  ) {
+    this.#fetcher = new Fetcher(random, retryMs);
     this.#keyOf = keyOf;
     this.#graceMs = graceMs;
   }

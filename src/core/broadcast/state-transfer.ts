@@ -1,19 +1,26 @@
 import { type Author, assert, defined, limits, type Prng } from "../base/index.ts";
 
-/** Time that a peer has to answer a request for batches, milliseconds. */
-const answerMs = 3000;
+/** How soon an algorithm wants missing batches. */
+interface Pace {
+  /** Time after which even a small lag leads to a request, milliseconds. */
+  readonly patienceMs: number;
+  /** Time that a peer has to answer before another one is asked, milliseconds. */
+  readonly answerMs: number;
+  /** Whether an honest peer may claim batches that it cannot send yet. Then no request counts as useless. */
+  readonly isForgiving: boolean;
+}
+
+const usualPace: Pace = { patienceMs: 500, answerMs: 3000, isForgiving: false };
 /** Lag, in batches, up to which live messages are expected to close the gap. */
 const patientBatches = 30;
 assert(patientBatches < limits.commitLagMax, "a host requests batches before it drops messages");
-/** Time after which even a smaller lag leads to a request, milliseconds. */
-const patienceMs = 500;
 /** Useless requests in a row after which a peer's claim to be ahead is ignored. */
 const strikesMax = 3;
 /**
  * An answer that takes longer than this, milliseconds, and brings only a few batches is useless if the lag is large.
  */
 const promptMs = 1000;
-assert(promptMs < answerMs, "an answer can be slow and still in time");
+assert(promptMs < usualPace.answerMs, "an answer can be slow and still in time");
 /** Least time until the next wake-up, milliseconds. */
 const leastWaitMs = 50;
 
@@ -42,7 +49,10 @@ export class StateTransfer {
   /** Peer → answers that it owes. Late ones count too, since a slow peer is not at fault. */
   readonly #owed = new Map<Author, number>();
 
-  constructor(random: Prng) {
+  readonly #pace: Pace;
+
+  constructor(random: Prng, pace: Pace = usualPace) {
+    this.#pace = pace;
     this.#random = random;
   }
 
@@ -87,7 +97,7 @@ export class StateTransfer {
     const asked = this.#asked;
     if (asked?.peer !== peer) return;
     assert(lastIndex >= asked.after, "the order never becomes shorter");
-    const isSlow = nowMs !== undefined && nowMs > asked.untilMs - answerMs + promptMs;
+    const isSlow = nowMs !== undefined && nowMs > asked.untilMs - this.#pace.answerMs + promptMs;
     const isDrip = isSlow && asked.isFar && lastIndex <= asked.after + patientBatches;
     if (lastIndex <= asked.after || isDrip) return this.#strike();
     this.#asked = undefined;
@@ -98,7 +108,7 @@ export class StateTransfer {
   #strike(): void {
     const { peer } = defined(this.#asked, "the request in flight");
     this.#asked = undefined;
-    this.#strikes.set(peer, this.#strikesOf(peer) + 1);
+    if (!this.#pace.isForgiving) this.#strikes.set(peer, this.#strikesOf(peer) + 1);
   }
 
   /** Returns the peer to ask now, if any. */
@@ -124,12 +134,12 @@ export class StateTransfer {
     this.#laggingSinceMs ??= nowMs;
     if (this.#asked !== undefined) return undefined;
     const isFar = endorsedIndex > lastIndex + patientBatches || this.isFarBehind(lastIndex);
-    const isUrgent = isFar || nowMs >= this.#laggingSinceMs + patienceMs;
+    const isUrgent = isFar || nowMs >= this.#laggingSinceMs + this.#pace.patienceMs;
     // If only some peers claim to be ahead, nobody else can have more.
     const able = endorsedIndex > lastIndex ? [...reachable] : claiming;
     const peer = this.#choose(able.filter((one) => reachable.has(one)));
     if (!isUrgent || peer === undefined) return undefined;
-    this.#asked = { peer, after: lastIndex, untilMs: nowMs + answerMs, isFar };
+    this.#asked = { peer, after: lastIndex, untilMs: nowMs + this.#pace.answerMs, isFar };
     this.#owed.set(peer, (this.#owed.get(peer) ?? 0) + 1);
     return peer;
   }
@@ -146,6 +156,9 @@ export class StateTransfer {
   wakeAtMs(nowMs: number): number | undefined {
     if (this.#laggingSinceMs === undefined) return undefined;
     // Never in the past: with nobody to ask, the loop would spin.
-    return Math.max(nowMs + leastWaitMs, this.#asked?.untilMs ?? this.#laggingSinceMs + patienceMs);
+    return Math.max(
+      nowMs + leastWaitMs,
+      this.#asked?.untilMs ?? this.#laggingSinceMs + this.#pace.patienceMs,
+    );
   }
 }

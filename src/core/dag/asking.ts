@@ -22,7 +22,7 @@ export class Asking {
   readonly antiEntropy: AntiEntropy = new AntiEntropy();
 
   constructor(random: Prng, onItsWayMs: OnItsWay = () => 0) {
-    this.gaps = new MissingRecords(random, refKey, ({ author }) => onItsWayMs(author));
+    this.gaps = new MissingRecords(random, refKey, { graceMs: ({ author }) => onItsWayMs(author) });
     this.stateTransfer = new StateTransfer(random);
   }
 

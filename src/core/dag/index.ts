@@ -1,14 +1,12 @@
 export {
   type Block,
   blockFromWire,
-  blockParts,
   blockSigningBytes,
   type CommitVote,
   type DagConfig,
   encodeHeader,
   genesisRef,
   type Header,
-  headerBodyDigest,
   headerDigest,
   type Ref,
   refKey,
@@ -24,11 +22,7 @@ export {
   commitDigest,
   encodeCommit,
 } from "./commit.ts";
-export {
-  type CommitRange,
-  commitRangeShape,
-  verifyCommitRange,
-} from "./commit-range.ts";
+export type { CommitRange } from "./commit-range.ts";
 export {
   type DagParameters,
   type DagSetting,
@@ -53,15 +47,5 @@ export type { DagRecovery } from "./options.ts";
 export { type OutlinedCommit, outlineShape } from "./outline.ts";
 
 export { dag, dagConfigOf } from "./protocol.ts";
-export {
-  blockOf,
-  blockRecord,
-  nameOf,
-} from "./records.ts";
-export {
-  type CommitRule,
-  checkRule,
-  commitRule,
-  mayStall,
-  type RuleName,
-} from "./rows.ts";
+export { blockOf, nameOf } from "./records.ts";
+export { type CommitRule, commitRule, mayStall, type RuleName } from "./rows.ts";

@@ -74,11 +74,9 @@ export {
   encodeJointWord,
   isJointWordSigned,
   type JointSaying,
-  jointWordId,
   readJointWord,
   type SignedJointWord,
   signersOf,
-  signJointWord,
 } from "./joint-word.ts";
 export { hashedPath, keySpaces, padded, stateKeys } from "./keys.ts";
 export {
@@ -91,6 +89,7 @@ export {
   type StateBody,
   stateDigest,
 } from "./leaves.ts";
+export { withLeaf } from "./ledger.ts";
 export {
   decide,
   encodeErased,
@@ -142,7 +141,6 @@ export {
   type SignedWord,
   signDealt,
   signShown,
-  signWord,
 } from "./share-word.ts";
 export {
   isCovered,

@@ -25,6 +25,18 @@ const awaitedEvents: ReadonlySet<MirrorEvent["type"]> = new Set([
 /** Order time between two checkpoints when only application messages flow. */
 const checkpointEveryMs = 1000;
 
+/** Returns a log with one more leaf, and the writes that store the leaf and its hashes. */
+export function withLeaf(
+  log: MirrorState["log"],
+  leaf: LogLeaf,
+): { readonly log: MirrorState["log"]; readonly writes: ReadonlyMap<string, Uint8Array> } {
+  const bytes = encodeLeaf(leaf);
+  const { frontier, stored } = append(log, bytes);
+  const writes = new Map([[stateKeys.leaf(log.size), bytes]]);
+  for (const { level, index, hash } of stored) writes.set(stateKeys.hash(level, index), hash);
+  return { log: frontier, writes };
+}
+
 /** Collects the effects of one batch: the new state, writes to the store, and events. Either all take place or none. */
 export class Ledger {
   readonly writes: Map<string, Uint8Array | undefined> = new Map();
@@ -66,13 +78,9 @@ export class Ledger {
   append(leaf: LogLeaf): number {
     this.#lastLeaf = leaf.kind;
     const index = this.state.log.size;
-    const bytes = encodeLeaf(leaf);
-    const { frontier, stored } = append(this.state.log, bytes);
-    assert(frontier.size === index + 1, "a leaf makes the log one longer");
-    this.writes.set(stateKeys.leaf(index), bytes);
-    for (const { level, index: place, hash } of stored)
-      this.writes.set(stateKeys.hash(level, place), hash);
-    this.state = { ...this.state, log: frontier };
+    const { log, writes } = withLeaf(this.state.log, leaf);
+    for (const [key, value] of writes) this.writes.set(key, value);
+    this.state = { ...this.state, log };
     this.#assertInvariants();
     return index;
   }

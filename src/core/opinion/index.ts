@@ -1,8 +1,4 @@
-export {
-  FixedTimeout,
-  type Observation,
-  PhiAccrual,
-} from "./detector.ts";
+export type { Observation } from "./detector.ts";
 export { divide } from "./division.ts";
 export {
   matrixKey,
@@ -23,4 +19,4 @@ export {
   statementShape,
   statementValue,
 } from "./opinion.ts";
-export { type DetectorChoice, defaultDetector, detectorOf, Watch } from "./watch.ts";
+export { type DetectorChoice, defaultDetector, Watch } from "./watch.ts";

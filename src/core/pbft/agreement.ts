@@ -1,5 +1,6 @@
 import { type Author, assert, ok, type Result } from "../base/index.ts";
-import type { RecordName } from "../consensus/index.ts";
+import type { LogRecord, RecordName } from "../consensus/index.ts";
+import type { Verifier } from "../crypto/index.ts";
 import {
   acceptedBatch,
   type Batch,
@@ -10,9 +11,9 @@ import {
   requestMaker,
 } from "./batch.ts";
 import type { Chain } from "./chain.ts";
+import type { PbftConfig } from "./config.ts";
 import { Departures, type ProvenChange } from "./departures.ts";
 import { isTimely, type TimeRange, timeAfter } from "./network-time.ts";
-import type { AgreementParts } from "./options.ts";
 import type { VerifiedChain } from "./range.ts";
 import { Requests } from "./requests.ts";
 import { restoredFrom } from "./restored.ts";
@@ -30,6 +31,17 @@ import {
 } from "./vote.ts";
 import { VoteLog } from "./vote-log.ts";
 import { isNear, type VoteContext, VotesHeard } from "./votes-heard.ts";
+
+/** What the agreement starts with. */
+interface AgreementParts {
+  readonly config: PbftConfig;
+  readonly self: Author;
+  readonly sign: (message: Uint8Array) => Uint8Array;
+  readonly verifier: Verifier;
+  readonly records: readonly LogRecord[];
+  readonly guard: number;
+  readonly mayVote: boolean;
+}
 
 /**
  * How writers agree on one order (PBFT, OSDI '99, §4). The primary of a view proposes batches, each of which names its

@@ -2,12 +2,14 @@ import {
   Allowance,
   type Author,
   assert,
+  type Digest,
   MonotonicClock,
   Prng,
   type Result,
   StepBuilder,
   unreachable,
 } from "../base/index.ts";
+import { MissingRecords, StateTransfer } from "../broadcast/index.ts";
 import {
   type Consensus,
   type ConsensusEffect,
@@ -18,11 +20,12 @@ import {
   FirstGreetings,
   type ParticipantParts,
   type RecordName,
+  recordKey,
 } from "../consensus/index.ts";
 import { Agreement } from "./agreement.ts";
 import type { PbftConfig } from "./config.ts";
 import { CrashRecovery, votedAheadMax } from "./crash-recovery.ts";
-import { helloTo, ownVoteIn } from "./hello.ts";
+import { helloTo, missedBy, ownVoteIn } from "./hello.ts";
 import { takeData, takeRange, type VerifyContext } from "./intake.ts";
 import {
   type Aside,
@@ -31,10 +34,8 @@ import {
   isPbftMessage,
   type PbftMessage,
 } from "./messages.ts";
-import { missedBy } from "./missed.ts";
 import { NetworkTime } from "./network-time.ts";
-import { Questions } from "./questions.ts";
-import { recentRecord } from "./recent-record.ts";
+import { proposedRecord, requestRecord } from "./records.ts";
 import { type AgreementOutput, sayThrough } from "./saying.ts";
 import { provenTip } from "./view-change.ts";
 import { ViewTimer } from "./view-timer.ts";
@@ -50,6 +51,9 @@ const faultOf = (result: Result<unknown>): MessageFault => (result.ok ? undefine
 /** Rate limit of nudges, by sender: each costs its receiver an answer. */
 const nudges = { everyMs: 1000, atOnce: 8 };
 
+/** Least time that peers have to deliver something unasked, and time until another peer is asked, milliseconds. */
+const asking = { graceMs: 50, againMs: 250 };
+
 /** A writer's part in the order: exchanges messages, requests what is missing, and leaves views that fail. */
 export class PbftParticipant implements Consensus {
   readonly #config: PbftConfig;
@@ -60,7 +64,8 @@ export class PbftParticipant implements Consensus {
   readonly #recovery: CrashRecovery;
   readonly #greetings: FirstGreetings;
   readonly #timer: ViewTimer;
-  readonly #questions: Questions;
+  readonly #missing: MissingRecords<RecordName>;
+  readonly #stateTransfer: StateTransfer;
   readonly #nudges = new Allowance<Author>(nudges);
   /** Linked peer → last batch that it reports as accepted; `undefined` before its hello. */
   readonly #peers = new Map<Author, number | undefined>();
@@ -75,7 +80,16 @@ export class PbftParticipant implements Consensus {
     this.#greetings = new FirstGreetings(config.keys.length, config.quorum);
     this.#timer = new ViewTimer(config, parts.pacing);
     this.#time = new NetworkTime(config.f);
-    this.#questions = new Questions(new Prng(parts.seed), parts.onItsWayMs);
+    const random = new Prng(parts.seed);
+    const { graceMs, againMs } = asking;
+    this.#missing = new MissingRecords(random, recordKey, {
+      graceMs: () => Math.max(graceMs, parts.onItsWayMs?.() ?? 0),
+      // A view waits for what is missing, and nothing else would bring it.
+      retryMs: { first: againMs, longest: againMs },
+    });
+    // A peer votes to commit before it has accepted the batch, so an honest one may have nothing to send yet.
+    const pace = { patienceMs: graceMs, answerMs: againMs, isForgiving: true };
+    this.#stateTransfer = new StateTransfer(random, pace);
     const { author: self, sign, verifier, records, guard } = parts;
     const of = { config, self, sign, verifier, records, guard };
     this.#agreement = new Agreement({ ...of, mayVote: false }, this.#saying());
@@ -99,8 +113,12 @@ export class PbftParticipant implements Consensus {
     return this.#agreement.chain.accepted.index;
   }
 
-  recent(name: RecordName): Uint8Array | undefined {
-    return recentRecord(this.#agreement.chain, name);
+  recent({ place, digest }: RecordName): Uint8Array | undefined {
+    const { chain } = this.#agreement;
+    const batch = chain.batch(digest as Digest);
+    if (batch !== undefined && batch.wire.length > 0) return proposedRecord(batch).bytes;
+    const request = chain.request(digest as Digest);
+    return request && requestRecord(request, place).bytes;
   }
 
   get vitals(): ConsensusVitals {
@@ -157,10 +175,12 @@ export class PbftParticipant implements Consensus {
     switch (input.type) {
       case "peer-up":
         this.#peers.set(input.peer, undefined);
+        this.#stateTransfer.forget(input.peer);
         return this.#greet(input.peer);
       case "peer-down":
       case "peer-refused":
         this.#time.forget(input.peer);
+        this.#stateTransfer.forget(input.peer);
         return void this.#peers.delete(input.peer);
       case "message":
         return this.#onFrame(input.peer, input.frame, nowMs);
@@ -336,7 +356,7 @@ export class PbftParticipant implements Consensus {
     const taken = takeRange(this.#agreement, range, this.#by);
     if (!taken.ok) return taken.error;
     if (!taken.value) return undefined;
-    this.#questions.answered();
+    this.#stateTransfer.answered(peer, this.#agreement.chain.accepted.index);
     // While it lagged, this host ignored messages about later batches: peers send them again.
     if ((this.#peers.get(peer) ?? 0) <= this.#agreement.chain.accepted.index)
       this.#broadcast({ type: "nudge", until: 0 });
@@ -372,19 +392,27 @@ export class PbftParticipant implements Consensus {
 
   #ask(paceMs: number): void {
     const { chain, missing, votes } = this.#agreement;
-    const peers = new Map<Author, number>();
-    // After its commit vote a peer soon accepts the batch, but in a quiet network it sends no message that says so.
-    for (const [peer, at] of this.#peers)
-      if (at !== undefined) peers.set(peer, Math.max(at, votes.ballots.committed(peer)));
-    const accepted = chain.accepted.index;
-    const { fetch, sync, wakeAtMs } = this.#questions.look({ missing, accepted, peers, paceMs });
-    if (fetch !== undefined) this.#send(fetch.peer, { type: "fetch", names: fetch.names });
-    if (sync !== undefined) this.#send(sync, { type: "sync", after: accepted });
-    this.#wake(wakeAtMs);
+    const reachable = new Set<Author>();
+    for (const [peer, at] of this.#peers) {
+      if (at === undefined) continue;
+      reachable.add(peer);
+      // After its commit vote a peer soon accepts the batch, but in a quiet network it sends no message that says so.
+      this.#stateTransfer.hint(peer, Math.max(at, votes.ballots.committed(peer)));
+    }
+    if (reachable.size === 0) return;
+    for (const { peer, names } of this.#missing.requests(missing, reachable, paceMs))
+      this.#send(peer, { type: "fetch", names });
+    const after = chain.accepted.index;
+    const ahead = this.#stateTransfer.next(
+      { lastIndex: after, endorsedIndex: 0, reachable },
+      paceMs,
+    );
+    if (ahead !== undefined) this.#send(ahead, { type: "sync", after });
+    for (const part of [this.#missing, this.#stateTransfer]) this.#wake(part.wakeAtMs(paceMs));
   }
 
-  #wake(atMs: number): void {
-    if (Number.isFinite(atMs))
+  #wake(atMs: number | undefined): void {
+    if (atMs !== undefined && Number.isFinite(atMs))
       this.#step.effects.push({ type: "wake", atMs: this.#clock.toCaller(atMs) });
   }
 
@@ -406,7 +434,7 @@ export class PbftParticipant implements Consensus {
     const { view, wakeAtMs, isHalfOver } = this.#timer.look(this.#agreement, at);
     if (isHalfOver) this.#remind();
     if (view !== undefined) this.#agreement.leave(view);
-    this.#wake(wakeAtMs ?? Number.POSITIVE_INFINITY);
+    this.#wake(wakeAtMs);
   }
 
   /** Before the view times out, resends the oldest request to the primary and, with a collector, its votes to all. */

@@ -1,7 +1,6 @@
 import { type Author, assert, type Digest, flagDays } from "../base/index.ts";
 import { emptyMembership, type Network, nextEpoch, type Proposal } from "../committee/index.ts";
-import { append } from "../crypto/index.ts";
-import { encodeLeaf, keysOf, type MirrorState, stateKeys } from "../mirror/index.ts";
+import { keysOf, type MirrorState, withLeaf } from "../mirror/index.ts";
 
 /**
  * Carries a state over to the next committee. What refers to writers by index is dropped, since an index now names
@@ -70,16 +69,16 @@ export function refoundedState(
   assert(refounded !== undefined && configuration !== undefined, "administrators refounded it");
   assert(parent?.at.size === state.log.size, "the network goes on where the log ends");
   const { timeMs, document } = refounded;
-  const leaf = encodeLeaf({ kind: "refounded", epoch, configuration, timeMs, document });
-  const index = state.log.size;
-  const { frontier, stored } = append(state.log, leaf);
-  assert(frontier.size === index + 1, "the log grows by one leaf");
-  const writes = new Map<string, Uint8Array>([[stateKeys.leaf(index), leaf]]);
-  for (const { level, index: place, hash } of stored)
-    writes.set(stateKeys.hash(level, place), hash);
+  const { log, writes } = withLeaf(state.log, {
+    kind: "refounded",
+    epoch,
+    configuration,
+    timeMs,
+    document,
+  });
   const begun = withNewPlaces(state, network);
   // Hosts may remember different clients of the broadcast beyond the checkpoint, so all begin with none.
   const forgottenMs = timeMs < flagDays.forgottenNumbersMs ? 0 : timeMs;
   const clients = { appends: 0, forgottenMs };
-  return { writes, state: { ...begun, ...clients, log: frontier, membership: emptyMembership } };
+  return { writes, state: { ...begun, ...clients, log, membership: emptyMembership } };
 }

@@ -1,8 +1,7 @@
 import { type Author, assert, type Digest, ok, type Result, toBase64 } from "../base/index.ts";
 import { buildNetwork, emptyMembership, lineageOf, type Network } from "../committee/index.ts";
 import { faultsTolerated, quorumOf } from "../consensus/index.ts";
-import { append } from "../crypto/index.ts";
-import { encodeLeaf, type MirrorState, stateKeys } from "../mirror/index.ts";
+import { type MirrorState, withLeaf } from "../mirror/index.ts";
 import type { SplitGroup } from "./split-document.ts";
 
 /**
@@ -73,17 +72,11 @@ export function fractionState(
 ): { readonly state: MirrorState; readonly writes: ReadonlyMap<string, Uint8Array> } {
   assert(state.log.size === network.parent?.at.size, "the group begins at the common checkpoint");
   assert(network.epoch === 0, "a new group counts its epochs from 0");
-  const leaf = encodeLeaf({
+  const { log, writes } = withLeaf(state.log, {
     kind: "split",
     group: network.group,
     members: network.writers.map(({ nodeKey }) => nodeKey),
   });
-  const index = state.log.size;
-  const { frontier, stored } = append(state.log, leaf);
-  assert(frontier.size === index + 1, "the log grows by one leaf");
-  const writes = new Map<string, Uint8Array>([[stateKeys.leaf(index), leaf]]);
-  for (const { level, index: place, hash } of stored)
-    writes.set(stateKeys.hash(level, place), hash);
   const pending = new Map(
     [...state.pending].map(([id, { unsignedMs: _, ...update }]) => [
       id,
@@ -96,7 +89,7 @@ export function fractionState(
     state: {
       ...state,
       commit: { index: commit, digest: network.consensus.genesisDigest },
-      log: frontier,
+      log,
       pending,
       opinions: new Map(),
       convicted: new Set(),

@@ -1,10 +1,5 @@
 export { agreedInterval, type TimeInterval } from "./agreed-interval.ts";
-export {
-  chainBetween,
-  type Deed,
-  happenedBefore,
-  vectorClocks,
-} from "./causality.ts";
+export { chainBetween, type Deed, vectorClocks } from "./causality.ts";
 export {
   answerTime,
   type Delegation,

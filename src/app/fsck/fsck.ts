@@ -5,15 +5,15 @@ import { append, emptyFrontier, rootOf } from "../../core/crypto/index.ts";
 import { type Holding, stateKeys } from "../../core/mirror/index.ts";
 import { loadKeyFile, lockIdentity } from "../../io/files/index.ts";
 import { type BlobStore, StorageError } from "../../io/ports/index.ts";
-import { type BlobStoreOptions, openBlobStore, openStateStore } from "../../io/storage/index.ts";
+import { type BlobStoreOptions, openBlobStore } from "../../io/storage/index.ts";
 import { ContentClient } from "../client/index.ts";
 import { type Home, homeOf, loadConfig } from "../config/index.ts";
 import { stallMs } from "../http/index.ts";
+import { blobsOf, outside } from "../node/index.ts";
 import { LargeContent } from "../replication/index.ts";
 import { decodeKept, Holdings, isKept, type Kept, walkTrees } from "../retention/index.ts";
 import { Archive, dataFormat, formatOf, type PinnedTrees } from "../store/index.ts";
 import { openLog } from "../telemetry/index.ts";
-import { blobsOf } from "./bucket.ts";
 
 /** Data that do not match the log. */
 interface FsckProblem {
@@ -78,7 +78,7 @@ async function checked(
       "STORAGE_OLD_FORMAT",
       `${home.dataDirectory} is of an earlier release: start the host once, which migrates it, then stop it and check again`,
     );
-  const state = await openStateStore(join(home.dataDirectory, "state"));
+  const state = await outside.openState(join(home.dataDirectory, "state"));
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, options.blobs);
   try {
     const archive = new Archive(state);

@@ -1,0 +1,1 @@
+export { type FsckReport, fsck } from "./fsck.ts";

@@ -1,0 +1,2 @@
+export { OwnRegisters } from "./own-registers.ts";
+export { registerRoutes } from "./register-routes.ts";
