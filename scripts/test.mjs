@@ -134,6 +134,12 @@ function together(files) {
     });
 }
 
+/** Node 20 spends a quarter of the time of a test on optimising code that has run for the last time. */
+function flagsOf(program) {
+  const { stdout } = spawnSync(program, ["--version"], { encoding: "utf8" });
+  return stdout.startsWith("v20.") ? ["--interrupt-budget=500000"] : [];
+}
+
 let runs = 0;
 
 /** Runs test files. Returns how many tests passed and failed, and the files with failures. `say` gets the output. */
@@ -147,7 +153,14 @@ async function run(files, { program, scope, concurrency, say }) {
   const limits = [`--test-concurrency=${concurrency}`, `--test-timeout=${fileLimitMs}`];
   // Property tests draw the same cases in each run; see there.
   const seeds = ["--import", "./dist/test/support/same-seeds.js"];
-  const args = [...seeds, "--test", ...limits, ...reporters, ...together(files)];
+  const args = [
+    ...flagsOf(program),
+    ...seeds,
+    "--test",
+    ...limits,
+    ...reporters,
+    ...together(files),
+  ];
   const startedMs = performance.now();
   const child = spawn(program, args, {
     cwd: root,

@@ -6,6 +6,7 @@ import type { Outside } from "../app/node/index.ts";
 import { createTestnet, type Lie } from "../app/setup/index.ts";
 import { limits } from "../core/base/index.ts";
 import { loadKeyFile } from "../io/files/index.ts";
+import { optimiseLaterIn } from "./cold-code.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "./context.ts";
 import { initCommands } from "./init-commands.ts";
 import { keysCommands } from "./keys-commands.ts";
@@ -120,6 +121,7 @@ function startCommand(program: Command): void {
       });
       let failure: Error | undefined;
       const home = homeDirectory(options);
+      optimiseLaterIn(await loadConfig(home));
       do {
         const node = await startNodeWithin(home, (await aroundOf(home)) ?? outside);
         failure = await Promise.race([stop, node.failed]);

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -48,6 +49,19 @@ describe("one HTTP exchange", () => {
     await once(body, "end");
     await collected((await ask(url())).body);
     assert.equal(connections, 1);
+  });
+
+  test("long answers that arrive together, or wait for their reader, stay what they were", async () => {
+    const bodies = [1, 2, 3].map(() => randomBytes(6 * 2 ** 20));
+    const left = [...bodies.keys()];
+    answer = (_, response) =>
+      response.setHeader("which", left[0] ?? 0).end(bodies[left.shift() ?? 0]);
+    const answers = await Promise.all(bodies.map(() => ask(url(), { patienceMs: 0 })));
+    for (const { headers, body } of answers.reverse()) {
+      assert.ok(body.readableLength <= 2 * 2 ** 20, "what nobody reads stays with the server");
+      const whole = Buffer.concat(await body.toArray());
+      assert.ok(whole.equals(bodies[Number(headers["which"])] as Buffer));
+    }
   });
 
   test("a request that was given up before it began is no uncaught error", async () => {

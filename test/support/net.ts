@@ -12,6 +12,7 @@ import {
 } from "../../src/app/setup/index.ts";
 import { endsWithUs } from "./children.ts";
 import { main } from "./cli.ts";
+import { isQuick, thrifty } from "./scope.ts";
 import { until } from "./until.ts";
 
 export { until } from "./until.ts";
@@ -85,6 +86,8 @@ export class HostProcess {
     const [command = process.execPath, ...rest] = [
       ...wrap,
       process.execPath,
+      // `npm test` starts hosts exactly as users do.
+      ...(isQuick ? [] : thrifty),
       this.program,
       "start",
       "--home",

@@ -27,3 +27,8 @@ export const isForCoverage = process.env["NODE_V8_COVERAGE"] !== undefined;
 export function draws(quick: number, all: number, long: number): number {
   return { quick, all, long }[isForCoverage ? "quick" : scope];
 }
+
+/** Flags with which `scripts/test.mjs` makes short processes cheaper, for those that a test starts. */
+export const thrifty: readonly string[] = process.execArgv.filter((flag) =>
+  flag.startsWith("--interrupt-budget="),
+);
