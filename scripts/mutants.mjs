@@ -138,7 +138,18 @@ const near = [
   ],
   [/core\/(durability|mirror\/directory)/, ["durability"]],
   [/core\/(broadcast|mirror\/holding)|walk-trees/, ["holding", "broadcast", "spreading", "swarm"]],
-  [/core\/pbft/, ["votes", "view-timer", "agreement", "faulty-primary", "pbft"]],
+  [
+    /core\/pbft/,
+    [
+      "pbft-lost-disk",
+      "pbft-questions",
+      "votes",
+      "view-timer",
+      "agreement",
+      "faulty-primary",
+      "pbft",
+    ],
+  ],
   [
     /core\/(dag|consensus)/,
     [
@@ -151,6 +162,7 @@ const near = [
       "dag-attacks",
       "dag-order",
       "pacing",
+      "dag-jump",
       "catch-up-signing",
       "host-parts",
       "conformance",

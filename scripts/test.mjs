@@ -103,8 +103,8 @@ function dealt(files, count) {
   return lists;
 }
 
-/** The importers replace the HTTP client of their process, which the bucket's client uses. */
-const alone = /\/s3-bucket\.test\.js$/;
+/** The importers replace the HTTP client of their process, which the bucket's client uses. Others draw its ports. */
+const alone = /\/(s3-bucket|free-ports)\.test\.js$/;
 const filesPerProcess = 8;
 
 /**
@@ -143,7 +143,7 @@ function flagsOf(program) {
 let runs = 0;
 
 /** Runs test files. Returns how many tests passed and failed, and the files with failures. `say` gets the output. */
-async function run(files, { program, scope, concurrency, say }) {
+async function run(files, { program, scope, concurrency, say, flags = flagsOf(program) }) {
   const summary = join(work, `summary-${runs++}.json`);
   const reporters = ["--test-reporter=spec", "--test-reporter-destination=stdout"];
   reporters.push(

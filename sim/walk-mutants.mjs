@@ -144,4 +144,16 @@ export const walkMutants = [
     says: "a liar and its friend move the time of a register far ahead",
     by: "walk",
   },
+  {
+    file: "core/pbft/crash-recovery.js",
+    find: "at.view > this.#highestView ||",
+    put: "at.view > floor.view ||",
+    says: "pbft: a writer that lost its disk believes only proven views",
+  },
+  {
+    file: "core/dag/proposer.js",
+    find: "if (config.rule.f < jumpersLeast)",
+    put: "if (true)",
+    says: "honest writers jump over rounds, however many may cheat",
+  },
 ];

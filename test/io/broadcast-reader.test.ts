@@ -16,7 +16,6 @@ import { messageKinds, signAppend } from "../../src/core/mirror/index.ts";
 import { newKey } from "../../src/io/files/index.ts";
 import { startTestNetwork, type TestNetwork } from "../../testing/network/index.ts";
 import { smalti, until } from "../support/net.ts";
-import { whenAll } from "../support/scope.ts";
 
 const bytesOf = (texts: readonly string[]): Uint8Array[] => texts.map((text) => Buffer.from(text));
 const textOf = ({ bytes }: VerifiedMessage): string => Buffer.from(bytes).toString();
@@ -249,37 +248,33 @@ describe("servers that withhold messages", () => {
     }
   });
 
-  test(
-    "a server that is down for long does not end a reader that waits for news",
-    whenAll,
-    async () => {
-      const net = await startTestNetwork({ writers: 1, readers: 0 });
-      let isPatient: () => void = () => undefined;
-      const patient = new Promise<void>((resolve) => {
-        isPatient = resolve;
-      });
-      let asked = 0;
-      const down = await serve((_, answer) => {
-        // It is asked again every second, and all servers may fail for ten.
-        if (++asked === 14) isPatient();
-        answer.writeHead(500).end();
-      });
-      try {
-        const [honest = ""] = net.writers;
-        await appendMessages(honest, bytesOf(["one"]));
-        const reader = new BroadcastReader({ trust: net.trust, servers: [honest, down] });
-        await read(reader, 1);
-        const next = read(reader, 1);
-        await Promise.race([patient, next]);
-        await appendMessages(honest, bytesOf(["two"]));
-        assert.deepEqual((await next).map(textOf), ["two"]);
-      } finally {
-        await net.close();
-      }
-    },
-  );
+  test("a server that is down for long does not end a reader that waits for news", async () => {
+    const net = await startTestNetwork({ writers: 1, readers: 0 });
+    let isPatient: () => void = () => undefined;
+    const patient = new Promise<void>((resolve) => {
+      isPatient = resolve;
+    });
+    let asked = 0;
+    const down = await serve((_, answer) => {
+      // It is asked again every second, and all servers may fail for ten.
+      if (++asked === 14) isPatient();
+      answer.writeHead(500).end();
+    });
+    try {
+      const [honest = ""] = net.writers;
+      await appendMessages(honest, bytesOf(["one"]));
+      const reader = new BroadcastReader({ trust: net.trust, servers: [honest, down] });
+      await read(reader, 1);
+      const next = read(reader, 1);
+      await Promise.race([patient, next]);
+      await appendMessages(honest, bytesOf(["two"]));
+      assert.deepEqual((await next).map(textOf), ["two"]);
+    } finally {
+      await net.close();
+    }
+  });
 
-  test("only liars are left: the error names them", whenAll, async () => {
+  test("only liars are left: the error names them", async () => {
     const net = await startTestNetwork({ writers: 1, readers: 1, liars: { r0: "corrupt" } });
     try {
       await appendMessages(net.writers[0] ?? "", bytesOf(["one"]));

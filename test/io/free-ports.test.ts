@@ -5,7 +5,7 @@ import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { freePorts } from "../../src/app/setup/ports.ts";
 
-const door = new URL("../../src/app/setup/index.js", import.meta.url);
+const door = new URL("../../src/app/setup/ports.js", import.meta.url);
 
 test("every call returns new ports on which nobody listens", async () => {
   const found = await freePorts(100);

@@ -87,12 +87,13 @@ export const used = [leaves.size, role, startNode, fetchVerified, genesisOf, con
 new MirrorClient({ servers: 1 });
 `,
     );
-    const tsc = join(root, "node_modules/typescript/bin/tsc");
-    for (const [module, resolution] of [
-      ["node16", "node16"],
-      ["nodenext", "nodenext"],
-      ["esnext", "bundler"],
+    for (const [compiler, module, resolution] of [
+      ["typescript", "node16", "node16"],
+      ["typescript-7", "node16", "node16"],
+      ["typescript-7", "nodenext", "nodenext"],
+      ["typescript-7", "esnext", "bundler"],
     ] as const) {
+      const tsc = join(root, "node_modules", compiler, "bin/tsc");
       const modules = ["--module", module, "--moduleResolution", resolution];
       const strict = ["--strict", "--noEmit", "--target", "es2022", "--types", "node"];
       run("types", process.execPath, tsc, ...strict, ...modules, "program.mts");

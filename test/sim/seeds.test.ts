@@ -11,7 +11,7 @@ import {
   type SeedResult,
   seedsFrom,
 } from "../../sim/index.ts";
-import { isLong, whenAll } from "../support/scope.ts";
+import { isLong, unlessAll, whenAll } from "../support/scope.ts";
 
 const corpus = JSON.parse(
   readFileSync(new URL("../../../sim/corpus.json", import.meta.url), "utf8"),
@@ -20,7 +20,7 @@ const corpus = JSON.parse(
 /** Worlds of every kind, with every algorithm, that reach many states and cheat in many ways for their time. */
 const sample = [1001, 1006, 1007, 1010, 1014, 1015, 1024, 1028, 1046, 1047];
 
-test(`${sample.length} seeds of every kind of world: the invariants hold`, async () => {
+test(`${sample.length} seeds of every kind of world: the invariants hold`, unlessAll, async () => {
   const kinds = new Set<string>();
   const jobs = sample.flatMap((seed) => [...seedsFrom(seed, 1)]);
   const { failures, seeds, misdeeds } = await campaign({

@@ -113,7 +113,7 @@ class Downloads {
       const into = await mkdtemp(join(this.#directory, `${tree}-`));
       got.push((await client?.fetch(`${url}/${tree}`, into)) ?? "refused");
       await rm(into, { recursive: true, force: true });
-      await sleep(6000);
+      await sleep(4000);
     }
   }
 }
@@ -263,6 +263,11 @@ describe("a committee whose members are replaced one by one", () => {
     });
 
   test("every acknowledged message is ordered once, and no read or download failed", async () => {
+    const isEnough = (): boolean =>
+      traffic.acknowledged.length > 50 &&
+      traffic.reads > 100 &&
+      [...downloads.got.values()].every(({ length }) => length > 2);
+    await until(isEnough, 60_000, "there was enough traffic");
     await traffic.stop();
     const [writer] = joiners.values();
     assert.ok(writer !== undefined);
@@ -271,14 +276,11 @@ describe("a committee whose members are replaced one by one", () => {
     const count = new Map<string, number>();
     for (const text of order) count.set(text, (count.get(text) ?? 0) + 1);
     for (const text of traffic.acknowledged) assert.equal(count.get(text), 1, text);
-    assert.ok(traffic.acknowledged.length > 50, `${traffic.acknowledged.length} messages`);
     assert.deepEqual(traffic.failedReads, []);
-    assert.ok(traffic.reads > 100);
     await downloads.stop();
     for (const [tree, got] of downloads.got) {
       // Only the first generation was published.
       assert.deepEqual(new Set(got), new Set(["old"]), `${tree}: ${got.join(" ")}`);
-      assert.ok(got.length > 2, `${tree}: ${got.length} times`);
     }
   });
 

@@ -87,8 +87,8 @@ export async function checkEach(world: World): Promise<void> {
   const { model, hosts } = world;
   for (const name of model.wrongClocks) world.ground.setClock?.(name, 0);
   for (const name of model.stopped) await world.host(name).start();
-  // With nobody lying and everybody up, nothing may be amiss.
-  if (model.liars.size === 0 && !model.isOver) {
+  // With nobody lying and everybody up, nothing may be amiss. A new network has no state that it could show.
+  if (model.liars.size === 0 && !model.isOver && model.files.size + model.log.size > 0) {
     const isSound = (): Promise<boolean> =>
       world.type("check").then(
         () => true,
