@@ -153,14 +153,7 @@ async function run(files, { program, scope, concurrency, say, flags = flagsOf(pr
   const limits = [`--test-concurrency=${concurrency}`, `--test-timeout=${fileLimitMs}`];
   // Property tests draw the same cases in each run; see there.
   const seeds = ["--import", "./dist/test/support/same-seeds.js"];
-  const args = [
-    ...flagsOf(program),
-    ...seeds,
-    "--test",
-    ...limits,
-    ...reporters,
-    ...together(files),
-  ];
+  const args = [...flags, ...seeds, "--test", ...limits, ...reporters, ...together(files)];
   const startedMs = performance.now();
   const child = spawn(program, args, {
     cwd: root,
@@ -248,6 +241,10 @@ const long =
 /** Tests that kill hosts, fill or damage their disks, or look at the clock. They do not run among many others. */
 const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.test\.js$/;
 
+/** Long computations in virtual time, which ask nothing of Node. `npm run test:all` does not repeat them on the newest. */
+const computing =
+  /\/(agreeing|conformance|dag-order|faulty-leader|joint-key|listener|pbft|register-attacks)\.test\.js$/;
+
 /** The ends of the range that `engines` promises. */
 const [oldestNode, newestNode] = ["20.19.0", "26"];
 
@@ -304,7 +301,7 @@ if (what === "all")
     packaged,
   );
 else await suite("unit tests, properties, figures", included(small));
-if (what !== "check") await suite("a simulated world", included(simulated));
+if (what !== "check") await suite("a simulated world", included(simulated), { flags: [] });
 if (what === "quick")
   await suite("one story over real processes, and real, unmodified clients", [
     ...testFiles("test/walk"),
@@ -318,7 +315,7 @@ if (!isQuick) {
     ...testFiles("test/walk"),
     ...system.filter((file) => !killing.test(file)),
   ]);
-  const quick = small.filter((file) => !isSlow(file));
+  const quick = small.filter((file) => !isSlow(file) && (what === "long" || !computing.test(file)));
   const versions = (what === "all" ? [newestNode] : [oldestNode, newestNode]).map((version) => [
     `unit tests on Node ${version}`,
     quick,
