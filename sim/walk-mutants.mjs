@@ -1,4 +1,10 @@
 // Faults that lay where two capabilities meet, planted again. The random walk notices those with `by: "walk"`.
+const usedIsAcknowledged = [
+  "app/client/appender.js",
+  'if (place !== "used")',
+  'if (place === "used") places.push({ index: 0, count: 1 });\n                else if (true)',
+];
+
 export const walkMutants = [
   {
     file: "app/store/archive.js",
@@ -12,12 +18,16 @@ export const walkMutants = [
     file: "app/client/appender.js",
     find: "return Date.now() * numbersPerMs + randomInt(numbersPerMs);",
     put: "return 0;",
-    also: [
-      "app/client/appender.js",
-      'if (place !== "used")',
-      'if (place === "used") places.push({ index: 0, count: 1 });\n                else if (true)',
-    ],
+    also: usedIsAcknowledged,
     says: "every run of a key counts from 0, and a used number counts as an acknowledgement",
+    by: "walk",
+  },
+  {
+    file: "app/client/appender.js",
+    find: "const places = this.#earlier.then(",
+    put: "call.sequence = this.#sequence;\n        const places = Promise.resolve().then(",
+    also: usedIsAcknowledged,
+    says: "calls of one appender share a number, and a used number counts as an acknowledgement",
     by: "walk",
   },
   {
@@ -67,6 +77,11 @@ export const walkMutants = [
     file: "core/committee/membership.js",
     find: "const next = nextEpoch(after, {",
     put: "return undefined;\n    const next = nextEpoch(after, {",
+    also: [
+      "core/committee/membership.js",
+      "const mayWait = present",
+      "const mayWait = false && present",
+    ],
     says: "a withdrawal may leave changes that rely on it",
     by: "walk",
   },

@@ -132,6 +132,33 @@ export async function joined(
   return name;
 }
 
+/** Plans to add a writer, and to remove one, which is possible only with the addition. Returns the ids of both. */
+async function planBoth(
+  world: World,
+  random: Prng,
+): Promise<Record<"addition" | "removal", string>> {
+  const plan = async (...change: readonly string[]): Promise<string> => {
+    const said = await world.type("member", ...change, "-o", "json", ...world.signing());
+    return (JSON.parse(said) as { id: string }).id;
+  };
+  const addition = await plan("add", await world.joiner(`p${random.next()}`));
+  return { addition, removal: await plan("remove", world.model.writers[3] ?? "") };
+}
+
+const withdraw = (world: World, id: string): Promise<string> =>
+  world.type("member", "withdraw", id.slice(0, 16), ...world.signing());
+
+/** Tries to withdraw a change. Returns false if that is refused because others rely on it. */
+function isWithdrawn(world: World, id: string): Promise<boolean> {
+  return withdraw(world, id).then(
+    () => true,
+    (error: unknown) => {
+      assert.match(String(error), /BAD_CHANGE|rely on this one/);
+      return false;
+    },
+  );
+}
+
 /** What administrators do. */
 export const members = {
   "other administrators": {
@@ -153,31 +180,10 @@ export const members = {
     weight: 3,
     when: mayLie,
     run: async (world, random) => {
-      const file = await world.joiner(`p${random.next()}`);
-      const ids: string[] = [];
-      for (const change of [
-        ["add", file],
-        ["remove", world.model.writers[3] ?? ""],
-      ]) {
-        const said = await world.type("member", ...change, "-o", "json", ...world.signing());
-        ids.unshift((JSON.parse(said) as { id: string }).id);
-      }
-      const withdraw = (id = ""): Promise<string> =>
-        world.type("member", "withdraw", id.slice(0, 16), ...world.signing());
-      // The removal relies on the addition. Whoever withdraws that first may be told so.
-      const [removal, addition] = ids;
-      const isFirst =
-        random.below(2) === 0 &&
-        (await withdraw(addition).then(
-          () => true,
-          (error: unknown) => {
-            assert.match(String(error), /BAD_CHANGE|rely on this one/);
-            return false;
-          },
-        ));
-      if (!isFirst) {
-        await withdraw(removal);
-        await withdraw(addition);
+      const { addition, removal } = await planBoth(world, random);
+      if (random.below(2) === 1 || !(await isWithdrawn(world, addition))) {
+        await withdraw(world, removal);
+        await withdraw(world, addition);
         return;
       }
       // The epoch must end, whatever is left of the plan. Until the flag day, a writer that did not know of the removal yet
@@ -189,8 +195,21 @@ export const members = {
           return false;
         },
       );
-      await withdraw(removal);
+      await withdraw(world, removal);
       if (!isEnded) await endEpoch(world);
+    },
+  },
+  "withdraw a change on which another one relies, as all writers know": {
+    weight: 2,
+    isSteady: true,
+    when: (model) => mayLie(model) && isCalm(model),
+    run: async (world, random) => {
+      const { addition, removal } = await planBoth(world, random);
+      await sleep(2000);
+      const isGone = await isWithdrawn(world, addition);
+      if (isGone) await endEpoch(world);
+      await withdraw(world, removal);
+      if (!isGone) await withdraw(world, addition);
     },
   },
   "replace a writer": {

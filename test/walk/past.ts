@@ -94,8 +94,8 @@ const stories: readonly Story[] = [
     steps: [
       "publish",
       "plan a new writer, and change the mind",
-      "plan a new writer, and change the mind",
-      "plan a new writer, and change the mind",
+      "start it again",
+      "withdraw a change on which another one relies, as all writers know",
       "end the epoch",
     ],
   },
@@ -107,7 +107,16 @@ const stories: readonly Story[] = [
   {
     says: "keys change after a quiet minute",
     consensus: "dag",
-    steps: ["publish", "a quiet while", "end the epoch"],
+    steps: [
+      "append by another run",
+      "start it again",
+      "a quiet while",
+      "end the epoch",
+      "start it again",
+      "publish",
+      "a quiet while",
+      "end the epoch",
+    ],
   },
   {
     says: "a writer is replaced, and the new one serves registers from a backup",

@@ -126,7 +126,11 @@ export const operations = {
       assert.deepEqual(values, [world.model.registers.get("n0"), world.model.registers.get("n1")]);
     },
   },
-  "a quiet while": { weight: 2, run: ({ quietMs }) => sleep(quietMs) },
+  // Writers confirm the state once a minute. Something may happen at any time after that.
+  "a quiet while": {
+    weight: 2,
+    run: ({ quietMs }, random) => sleep(quietMs + random.below(quietMs)),
+  },
 } as const satisfies Record<string, Operation>;
 
 export type StepName = keyof typeof operations;
