@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { createReadStream } from "node:fs";
+import { open } from "node:fs/promises";
 import { type Digest, limits } from "../../core/base/index.ts";
 import { ChunkSums } from "./chunk-sums.ts";
 
@@ -16,12 +16,18 @@ export interface HashedFile {
 export async function hashFile(file: string): Promise<HashedFile> {
   const hash = createHash("sha256");
   const sums = new ChunkSums();
-  let size = 0;
-  for await (const piece of createReadStream(file, { highWaterMark: limits.blobChunkBytes })) {
-    const bytes = piece as Buffer;
-    hash.update(bytes);
-    sums.update(bytes);
-    size += bytes.length;
+  // One buffer for all pieces: new memory for each makes V8 collect its whole heap again and again.
+  const room = Buffer.allocUnsafe(4 * limits.blobChunkBytes);
+  const handle = await open(file);
+  try {
+    for (let size = 0; ; ) {
+      const { bytesRead } = await handle.read(room, 0, room.length, size);
+      if (bytesRead === 0) return { digest: hash.digest("hex") as Digest, size, sums: sums.list() };
+      hash.update(room.subarray(0, bytesRead));
+      sums.update(room.subarray(0, bytesRead));
+      size += bytesRead;
+    }
+  } finally {
+    await handle.close();
   }
-  return { digest: hash.digest("hex") as Digest, size, sums: sums.list() };
 }
