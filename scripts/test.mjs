@@ -103,7 +103,7 @@ function dealt(files, count) {
   return lists;
 }
 
-/** The importers replace the HTTP client of their process, which the bucket's client uses. Others draw its ports. */
+/** These need a process of their own: importers replace the HTTP client that a bucket uses, and all tests draw ports. */
 const alone = /\/(s3-bucket|free-ports)\.test\.js$/;
 const filesPerProcess = 8;
 

@@ -4,7 +4,7 @@ import { answeringFirst, askSigned, checkReceipt, type Trust } from "../app/clie
 import { loadConfig } from "../app/config/index.ts";
 import type { ConvictionRow, EvidenceRow, OpinionsReport } from "../app/gateway/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
-import { askBytes, askJson, ServerError } from "../app/http/index.ts";
+import { askBytes, askJson, askMany, InOrder, ServerError } from "../app/http/index.ts";
 import { evidenceId, judge, type Verdict } from "../core/accountability/index.ts";
 import { CodedError, type Digest, isDigest, limits, type Result } from "../core/base/index.ts";
 import { signPardon } from "../core/mirror/index.ts";
@@ -102,18 +102,18 @@ async function firstAnswer<T>(
   options: CommonOptions,
   ask: (server: string) => Promise<T>,
 ): Promise<T> {
-  const reasons: string[] = [];
-  let refusal: unknown;
-  const servers = serversOf(options, await trustOf(options));
-  for (const server of await answeringFirst(servers)) {
-    try {
-      return await ask(server);
-    } catch (error) {
-      reasons.push(error instanceof Error ? error.message : String(error));
-      const isRefusal = error instanceof ServerError && error.status >= 400 && error.status < 500;
-      if (isRefusal && error.code !== "NOT_A_WRITER") refusal ??= error;
-    }
-  }
+  const servers = await answeringFirst(serversOf(options, await trustOf(options)));
+  const { answers, errors } = await askMany({ choice: new InOrder(servers), ask });
+  for (const answer of answers.values()) return answer;
+  const isRefusal = (error: unknown): boolean =>
+    error instanceof ServerError &&
+    error.status >= 400 &&
+    error.status < 500 &&
+    error.code !== "NOT_A_WRITER";
+  const refusal = [...errors.values()].find(isRefusal);
+  const reasons = [...errors.values()].map((error) =>
+    error instanceof Error ? error.message : String(error),
+  );
   // One refusing server may be lying. If no other answers, its refusal counts.
   if (refusal !== undefined) throw refusal;
   throw coded("NO_SERVER", `no server answers\n  ${reasons.join("\n  ")}`);

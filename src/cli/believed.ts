@@ -1,3 +1,4 @@
+import { askMany, InOrder } from "../app/http/index.ts";
 import { CodedError } from "../core/base/index.ts";
 import type { Network } from "../core/committee/index.ts";
 
@@ -14,20 +15,17 @@ export async function believed<T>(
     "NO_QUORUM",
     `fewer than ${enough} writers say the same, so the answer could be a lie; try again, and see smalti status`,
   );
-  const over = new AbortController();
-  const all = writers.map(async ({ http }) => {
-    const said = await ask(http, over.signal);
-    const key = JSON.stringify(said);
-    const count = (counts.get(key) ?? 0) + 1;
-    counts.set(key, count);
-    if (count < enough) throw lie;
-    return said;
+  const { answers } = await askMany({
+    choice: new InOrder(writers, { atOnce: writers.length }),
+    ask: async ({ http }, { signal }) => {
+      const said = await ask(http, signal);
+      const key = JSON.stringify(said);
+      const count = (counts.get(key) ?? 0) + 1;
+      counts.set(key, count);
+      if (count < enough) throw lie;
+      return said;
+    },
   });
-  try {
-    return await Promise.any(all);
-  } catch {
-    throw lie;
-  } finally {
-    over.abort();
-  }
+  for (const said of answers.values()) return said;
+  throw lie;
 }

@@ -1,6 +1,6 @@
 /** Bytes of bytecode that a function runs between two looks of the optimiser at it. V8's default is 67,584. */
 const interruptBudget = 1_000_000;
-/** Time until the setting is made, milliseconds. From then on Node compiles its own modules anew when it loads one. */
+/** Delay before the flag is set, milliseconds. A changed flag makes Node recompile each built-in module that it loads. */
 const loadedMs = 250;
 
 /**

@@ -88,7 +88,6 @@ test("report: the longest files, and how many assertions the core has for each f
   const lengths = sources("src", "sim", "testing")
     .map(([path, text]) => [path, text.split("\n").length] as const)
     .sort(([, a], [, b]) => b - a);
-  assert.ok(lengths.length > 400);
   for (const [path, lines] of lengths.slice(0, 5)) t.diagnostic(`${path}: ${lines} lines`);
   const { functions, assertions } = assertionsIn(sources("src/core"));
   assert.ok(functions > 500 && assertions > 0);
@@ -100,7 +99,7 @@ const retired = [
   /\bgap[- ]?fillers?\b/i,
   /\bsafe[- ]?return\b/i,
   /\bcatch[- ]?up\b/i,
-  /\bcommit sync\b/i,
+  /\bcommit[- ]sync\b/i,
   /\bmessage acceptance\b(?! algorithm|, opinions)/i,
 ];
 

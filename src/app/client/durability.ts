@@ -1,7 +1,7 @@
-import { type Digest, limits, type PublicKey } from "../../core/base/index.ts";
+import { CodedError, type Digest, limits, type PublicKey } from "../../core/base/index.ts";
 import { type AuditedMirror, auditedMirrors, readReport } from "../../core/durability/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
-import { askBytes } from "../http/index.ts";
+import { askBytes, askMany, InOrder } from "../http/index.ts";
 
 /** Milliseconds to wait for a server's report. */
 const patienceMs = 5000;
@@ -22,14 +22,17 @@ export async function askDurability(
 ): Promise<DurabilityReport> {
   const { group, writers } = network;
   const reportOf = async (key: PublicKey, own: string) => {
-    for (const server of new Set([...(servers.includes(own) ? [own] : []), ...servers])) {
-      const url = `${server}/.smalti/v1/audits/${key}`;
-      const asked = askBytes(url, limits.auditReportBytesMax, { patienceMs });
-      const wire = await asked.catch(() => undefined);
-      const report = wire && readReport(wire, { group, verifier });
-      if (report?.ok && report.value.by === key) return [report.value];
-    }
-    return [];
+    const { answers } = await askMany({
+      choice: new InOrder([...new Set([...(servers.includes(own) ? [own] : []), ...servers])]),
+      ask: async (server, { signal }) => {
+        const url = `${server}/.smalti/v1/audits/${key}`;
+        const wire = await askBytes(url, limits.auditReportBytesMax, { patienceMs, signal });
+        const report = readReport(wire, { group, verifier });
+        if (report.ok && report.value.by === key) return report.value;
+        throw new CodedError("WRONG_ANSWER", "this is not the report of that writer");
+      },
+    });
+    return [...answers.values()];
   };
   const asked = writers.map(({ nodeKey, http }) => reportOf(nodeKey, http.replace(/\/+$/, "")));
   const reports = (await Promise.all(asked)).flat();

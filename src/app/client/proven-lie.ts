@@ -5,6 +5,7 @@ import {
   type ServedReceipt,
 } from "../../core/accountability/index.ts";
 import {
+  CodedError,
   type Digest,
   fromBase64,
   isDigest,
@@ -20,7 +21,7 @@ import {
   nodeDigest,
 } from "../../core/mirror/index.ts";
 import { provenEntry, type StateProof, type Trust, verifyHead } from "../../core/proof/index.ts";
-import { askBulk, askBytes, askFields } from "../http/index.ts";
+import { askBulk, askBytes, askFields, askMany, InOrder } from "../http/index.ts";
 import { verifyAcrossEpochs } from "./epoch-trust.ts";
 
 /** Fetches from one server the proof of the state at a height and the directory nodes on the way to a path. */
@@ -94,18 +95,24 @@ export async function checkReceipt(
   if (path === undefined)
     return { kind: "unknown", detail: "hosts sign no receipts for such requests" };
   const about = { height: receipt.claim.height, path };
-  for (const server of servers) {
-    const proof = await stateProofFrom(server, trust, about).catch(() => undefined);
-    if (proof === undefined || !provenEntry(proof, about, trust).ok) continue;
-    const evidence = encodeEvidence(trust.network, { kind: "wrong-answer", receipt, proof });
-    const verdict = judge(evidence, { network: trust.network, verifier: trust.verifier });
-    if (verdict.ok) return { kind: "wrong", evidence, detail: verdict.value.detail };
-    // Any other fault says that the receipt itself is malformed, and nothing about the answer.
-    return verdict.error.code === "NOT_PROVEN"
-      ? { kind: "right" }
-      : { kind: "unknown", detail: verdict.error.detail };
-  }
-  return { kind: "unknown", detail: `no server proves the state at height ${about.height}` };
+  const { answers } = await askMany({
+    choice: new InOrder(servers),
+    ask: async (server) => {
+      const proof = await stateProofFrom(server, trust, about);
+      if (proof !== undefined && provenEntry(proof, about, trust).ok) return proof;
+      throw new CodedError("WRONG_ANSWER", "this is no proof of that state");
+    },
+  });
+  const [proof] = answers.values();
+  if (proof === undefined)
+    return { kind: "unknown", detail: `no server proves the state at height ${about.height}` };
+  const evidence = encodeEvidence(trust.network, { kind: "wrong-answer", receipt, proof });
+  const verdict = judge(evidence, { network: trust.network, verifier: trust.verifier });
+  if (verdict.ok) return { kind: "wrong", evidence, detail: verdict.value.detail };
+  // Any other fault says that the receipt itself is malformed, and nothing about the answer.
+  return verdict.error.code === "NOT_PROVEN"
+    ? { kind: "right" }
+    : { kind: "unknown", detail: verdict.error.detail };
 }
 
 /** Time in which servers must prove the convictions that they report, milliseconds. */

@@ -11,7 +11,7 @@ import {
   type UpdateSource,
 } from "../../core/mirror/index.ts";
 import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../core/proof/index.ts";
-import { askFields, rowsOf, ServerError } from "../http/index.ts";
+import { askFields, askMany, InOrder, rowsOf, ServerError } from "../http/index.ts";
 import { answeringFirst, askAny, refusalOfMost } from "./any-server.ts";
 import { verifyAcrossEpochs } from "./epoch-trust.ts";
 import { findChanged } from "./find-changed.ts";
@@ -165,26 +165,22 @@ async function throughAny<T>(
   writers: readonly string[],
   attempt: (writer: string) => Promise<T>,
 ): Promise<T> {
-  const errors: unknown[] = [];
-  for (const writer of writers) {
-    try {
-      return await attempt(writer);
-    } catch (error) {
-      // The update is ordered already. Another writer could do no more.
-      if (error instanceof NotWitnessedError || error instanceof ApprovalNeededError) throw error;
-      errors.push(
-        error instanceof ServerError
-          ? error
-          : new CodedError("NO_SERVER", `${writer}: ${causeOf(error)}`),
-      );
-    }
-  }
+  const asked = await askMany({
+    choice: new InOrder(writers),
+    ask: attempt,
+    // The update is ordered already. Another writer could do no more.
+    isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
+  });
+  for (const answer of asked.answers.values()) return answer;
+  const errors = [...asked.errors].map(([writer, error]) =>
+    error instanceof ServerError
+      ? error
+      : new CodedError("NO_SERVER", `${writer}: ${causeOf(error)}`),
+  );
   const ofWriters = errors.filter((error) => !isReader(error));
   const refusal = refusalOfMost(ofWriters, believedOf(trust, writers));
   if (refusal) throw refusal;
-  const told = errors.map(
-    (error) => `\n  ${error instanceof Error ? error.message : String(error)}`,
-  );
+  const told = errors.map(({ message }) => `\n  ${message}`);
   throw new CodedError("NO_QUORUM", `no writer accepted it${told.join("")}`);
 }
 

@@ -3,7 +3,7 @@ import type { Agent as SecureAgent } from "node:https";
 import { pipeline } from "node:stream/promises";
 import { CodedError } from "../../core/base/index.ts";
 import { hostOf, isPrivateAddress, outsideOnly } from "./inside.ts";
-import { ReusingAgent } from "./reusing-agent.ts";
+import { OneBufferAgent } from "./one-buffer-agent.ts";
 
 /** A response whose headers have arrived. The caller must read its body or {@link drop} it. */
 export interface Answer {
@@ -30,7 +30,7 @@ export interface Question {
 const kept = { keepAlive: true, timeout: 59_999 };
 const keptOutside = { ...kept, lookup: outsideOnly(withinNetwork) };
 /** Connections that were not checked are never used for requests that must stay outside private networks. */
-const agents = { any: new ReusingAgent(kept), outside: new ReusingAgent(keptOutside) };
+const agents = { any: new OneBufferAgent(kept), outside: new OneBufferAgent(keptOutside) };
 let secureAgents: { readonly any: SecureAgent; readonly outside: SecureAgent } | undefined;
 
 function withinNetwork(place: string): CodedError {

@@ -67,20 +67,23 @@ export async function playWriter(
       {},
       "guard or log cannot vouch for what was signed: following until it is safe to sign",
     );
-  const writer: Writer = new Writer(of, {
+  const writer = new Writer(of, {
     ...{ self, verifier },
     machine: writerMachine(of, { self, recovery, keys }),
     witness: new Witness(of),
     connect: (to) => openLinks(linkOptions(of, self, to)),
-    onSplit: (wire, isMine) => void splits.follow(wire, isMine),
-    onEpoch: () => end.look(),
-    onOtherEpoch: (peer) =>
-      void end.seekAt(defined(network.writers[peer], "a peer is a writer").http),
-    onComplete: (changes) => void auditor.published(changes),
   });
   const splits = new SplitFollower({ ...of, writer });
   const end = new EpochEnd({ ...of, writer });
   const auditor = new Auditor({ ...of, writer, challenger: new Challenger(of) });
+  writer.events
+    .on("split", (wire, isMine) => void splits.follow(wire, isMine))
+    .on("epoch", () => end.look())
+    .on(
+      "otherEpoch",
+      (peer) => void end.seekAt(defined(network.writers[peer], "a peer is a writer").http),
+    )
+    .on("complete", (changes) => void auditor.published(changes));
   const heard: Play["heard"] = (url, { epoch }) => end.heard(url, epoch);
   // A mark beside the keys says that this host signs in this epoch. It must be durable before the first signature.
   const mark: Service = {

@@ -1,3 +1,4 @@
+import { EventEmitter } from "node:events";
 import type { Verdict } from "../../core/accountability/index.ts";
 import {
   type Author,
@@ -35,6 +36,18 @@ import { systemClock } from "./system-clock.ts";
 /** Time until a peer in another epoch is called again, milliseconds. */
 const otherEpochMs = 200;
 
+/** What a writer tells its duties. */
+interface WriterEvents {
+  /** A split founded a group: this host's new one (`isMine`), or the other one. */
+  split: [wire: Uint8Array, isMine: boolean];
+  /** The epoch may be ending, or over. */
+  epoch: [];
+  /** A peer is in an earlier or a later epoch. */
+  otherEpoch: [peer: Author];
+  /** All content of a published change list is here. */
+  complete: [changes: Digest];
+}
+
 /** Runs a writer: its loop, its links, and the content of updates that it says `held` to. */
 export class Writer implements WriterRole, DeskWriter, Service {
   readonly #here: Here;
@@ -55,10 +68,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
   /** Callers that wait for signed opinions or for a plan to split, answered in order. */
   readonly #signing: ((statements: readonly SignedStatement[]) => void)[] = [];
   readonly #proposing: ((plan: Result<SplitPlan>) => void)[] = [];
-  readonly #onSplit: (wire: Uint8Array, isMine: boolean) => void;
-  readonly #onEpoch: () => void;
-  readonly #onOtherEpoch: (peer: Author) => void;
-  readonly #onComplete: (changes: Digest) => void;
+  readonly events: EventEmitter<WriterEvents> = new EventEmitter();
 
   constructor(
     here: Here,
@@ -69,13 +79,6 @@ export class Writer implements WriterRole, DeskWriter, Service {
       readonly witness: Witness;
       /** Opens the links to the other writers, which push what they get into this one. */
       readonly connect: (writer: Writer) => Promise<Links>;
-      /** A split founded a group: this host's new one (`isMine`), or the other one. */
-      readonly onSplit: (wire: Uint8Array, isMine: boolean) => void;
-      readonly onEpoch: () => void;
-      /** A peer is in an earlier or a later epoch. */
-      readonly onOtherEpoch: (peer: Author) => void;
-      /** All content of a published change list is here. */
-      readonly onComplete: (changes: Digest) => void;
     },
   ) {
     const { machine, verifier, self, witness } = options;
@@ -85,10 +88,6 @@ export class Writer implements WriterRole, DeskWriter, Service {
     this.#verifier = verifier;
     this.#witness = witness;
     this.#connect = options.connect;
-    this.#onSplit = options.onSplit;
-    this.#onEpoch = options.onEpoch;
-    this.#onOtherEpoch = options.onOtherEpoch;
-    this.#onComplete = options.onComplete;
     this.#shared = new SharedEffects(here, this);
     this.#updates = new HeldUpdates({
       ...{ ...here, verifier, self, witness },
@@ -210,7 +209,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
       case "split-proposed":
         return this.#proposing.shift()?.(effect.plan);
       case "split":
-        return this.#onSplit(effect.wire, effect.isMine);
+        return void this.events.emit("split", effect.wire, effect.isMine);
       case "disconnect":
         return this.#ban(effect.peer, effect.code);
       default:
@@ -233,7 +232,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
   /** Refuses a peer for a while. In another epoch only briefly, since hosts change epochs one after the other. */
   #ban(peer: Author, code: string): void {
     if (code === "OTHER_EPOCH") {
-      this.#onOtherEpoch(peer);
+      this.events.emit("otherEpoch", peer);
       return this.#links?.ban(peer, otherEpochMs, code);
     }
     const { network, metrics, log } = this.#here;
@@ -259,11 +258,11 @@ export class Writer implements WriterRole, DeskWriter, Service {
   }
 
   onEpoch(): void {
-    this.#onEpoch();
+    this.events.emit("epoch");
   }
 
   onComplete(changes: Digest): void {
-    this.#onComplete(changes);
+    this.events.emit("complete", changes);
   }
 
   // ── what this writer orders itself ──

@@ -1,7 +1,13 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
-import type { Result } from "../../core/base/index.ts";
-import { type Author, assert, defined, limits, unreachable } from "../../core/base/index.ts";
+import {
+  type Author,
+  assert,
+  defined,
+  limits,
+  type Result,
+  unreachable,
+} from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { LogRecord, Protocol, RecordName } from "../../core/consensus/index.ts";
 import { decodeState, encodeState, type MirrorState, stateKeys } from "../../core/mirror/index.ts";

@@ -91,9 +91,9 @@ export const limits = {
   commitBytesMax: 33_554_432,
   /** Commits that a host may be behind f+1 writers. Beyond that it drops blocks and catches up by state transfer. */
   commitLagMax: 200,
-  /** Commits in one commit-sync or follow answer. A longer one is refused; hosts send up to five hundred. */
+  /** Commits in one answer to a writer that lags, or to a follower. A longer one is refused; hosts send up to five hundred. */
   syncCommitsMax: 1000,
-  /** Bytes in one commit-sync or follow answer. The first commit is always sent, however large. */
+  /** Bytes in one answer to a writer that lags, or to a follower. The first commit is always sent, however large. */
   syncBytesMax: 8_388_608,
   /** Blocks requested in one fetch. A longer request is a fault of the peer. */
   fetchRefsMax: 64,

@@ -43,7 +43,6 @@ export class Places {
   /** Whether a newcomer can have a place. Frees one if it can. */
   #hasRoom(origin: string, nowMs: number): boolean {
     if (this.#taken.size < this.#most) return true;
-    assert(this.#taken.size === this.#most, "no more places are taken than there are");
     for (const [name, { untilMs }] of this.#taken) if (untilMs < nowMs) this.#taken.delete(name);
     if (this.#taken.size < this.#most) return true;
     const byOrigin = new Map<string, string[]>();

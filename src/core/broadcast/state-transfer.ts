@@ -20,7 +20,6 @@ const strikesMax = 3;
  * An answer that takes longer than this, milliseconds, and brings only a few batches is useless if the lag is large.
  */
 const promptMs = 1000;
-assert(promptMs < usualPace.answerMs, "an answer can be slow and still in time");
 /** Least time until the next wake-up, milliseconds. */
 const leastWaitMs = 50;
 
@@ -36,7 +35,7 @@ interface Asked {
  * Decides when a writer that lags requests certified batches, and from which peer (`dag.md` §11). A batch that f+1 writers
  * endorse exists. A single peer that claims to be ahead in its hello is believed until a few requests to it were useless. These
  * strikes outlive its links, so a liar costs {@link strikesMax} requests in the life of this process, however often it
- * reconnects.
+ * reconnects. With a forgiving pace there are no strikes: every request goes to a random peer that claims to be ahead.
  */
 export class StateTransfer {
   readonly #random: Prng;

@@ -91,7 +91,6 @@ export function isSignedBy(
   if (!verifier.verify(key, rootMessage(root, size), plain)) return false;
   if (good.size >= knownMax) good.clear();
   good.add(name);
-  assert(good.size <= knownMax, "the cache of roots is bounded");
   return true;
 }
 
