@@ -53,8 +53,8 @@ export const walkMutants = [
   },
   {
     file: "io/storage/s3-bucket.js",
-    find: "if (bytes <= partBytes)",
-    put: "if (true)",
+    find: "const stored = await again(requests, where, () => client.getContentLength(",
+    put: "const stored = bytes ?? await again(requests, where, () => client.getContentLength(",
     says: "an upload in parts has succeeded if the bucket answers 200",
     by: "walk",
   },

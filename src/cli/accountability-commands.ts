@@ -4,7 +4,14 @@ import { answeringFirst, askSigned, checkReceipt, type Trust } from "../app/clie
 import { loadConfig } from "../app/config/index.ts";
 import type { ConvictionRow, EvidenceRow, OpinionsReport } from "../app/gateway/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
-import { askBytes, askJson, askMany, InOrder, ServerError } from "../app/http/index.ts";
+import {
+  askBytes,
+  askJson,
+  askMany,
+  InOrder,
+  keepLoginOf,
+  ServerError,
+} from "../app/http/index.ts";
 import { evidenceId, judge, type Verdict } from "../core/accountability/index.ts";
 import { CodedError, type Digest, isDigest, limits, type Result } from "../core/base/index.ts";
 import { signPardon } from "../core/mirror/index.ts";
@@ -352,9 +359,10 @@ async function exportProof(
 }
 
 async function collect(
-  url: string,
+  typed: string,
   options: CommonOptions & { readonly out?: string; readonly submit?: boolean },
 ): Promise<void> {
+  const url = keepLoginOf(typed);
   const trust = await trustOf(options);
   const answer = await askSigned(trust, url);
   if (answer.receipt === undefined)

@@ -1,6 +1,7 @@
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
 import { type AuditReport, auditMirror } from "../app/client/index.ts";
+import { keepLoginOf } from "../app/http/index.ts";
 import { CodedError, toHex, utf8 } from "../core/base/index.ts";
 import { signingBytes, taggedDigest } from "../core/crypto/index.ts";
 import { pc } from "./colours.ts";
@@ -35,7 +36,8 @@ export function auditCommand(program: Command): void {
     .action(audit);
 }
 
-async function audit(url: string, options: AuditFlags): Promise<void> {
+async function audit(typed: string, options: AuditFlags): Promise<void> {
+  const url = keepLoginOf(typed);
   const { trust, client } = await clientOf(options);
   const bar = progressBar("verifying", "files");
   const report = await auditMirror({

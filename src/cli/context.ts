@@ -17,6 +17,7 @@ import {
 } from "../app/client/index.ts";
 import { loadGenesis } from "../app/config/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
+import { keepLoginOf } from "../app/http/index.ts";
 import { Ed25519Verifier } from "../core/crypto/index.ts";
 import { isTreeName } from "../core/mirror/index.ts";
 import { type KeyRole, type LoadedKey, loadKeyFile } from "../io/files/index.ts";
@@ -76,9 +77,9 @@ function addServer(typed: string, before: readonly string[] | undefined): readon
   if (!/^https?:\/\/./.test(address) || !URL.canParse(address))
     throw new ConfigError(
       "USAGE",
-      `--from takes addresses such as http://mirror.example:8080, not ${JSON.stringify(text)}. It reads every word up to the next flag: put other words before it`,
+      `--from takes addresses such as http://mirror.example:8080, not ${JSON.stringify(text.replace(/^.*@/s, "…@"))}. It reads every word up to the next flag: put other words before it`,
     );
-  return [...(before ?? []), address];
+  return [...(before ?? []), keepLoginOf(address)];
 }
 
 /** Checks a tree's name; call it before reading files or asking servers. Throws USAGE. */

@@ -54,16 +54,19 @@ export function readEpochReport(json: unknown): EpochReport | undefined {
 const decided = ({ configuration, planned, proposals }: EpochReport): string =>
   JSON.stringify([configuration, planned, proposals]);
 
+/** All of a report but for who made it, and when. Hosts agree on it while nothing happens. */
+const whole = ({ host: _, nowMs: __, ...rest }: EpochReport): string => JSON.stringify(rest);
+
 /**
- * Returns a report that is as new as that of an honest host, among those on whose decisions more than `f` hosts agree; if
- * there are none, because something is being decided just now or few answered, among all. Up to `f` of them may lie.
+ * Returns a report that is as new as that of an honest host, among those on which more than `f` hosts agree, or else on
+ * whose decisions they agree. If there are none, because something is being decided just now or few answered, among all. Up to `f` of them may lie.
  */
 export function newestReport(reports: readonly EpochReport[], f: number): EpochReport | undefined {
   const newest = reports.toSorted(
     (a, b) => b.configuration.epoch - a.configuration.epoch || b.nowMs - a.nowMs,
   );
-  const isShared = (one: EpochReport): boolean =>
-    newest.filter((other) => decided(other) === decided(one)).length > f;
-  const shared = newest.filter(isShared);
-  return shared[f] ?? newest[Math.min(f, newest.length - 1)];
+  const sharing = (among: readonly EpochReport[], part: typeof decided): readonly EpochReport[] =>
+    among.filter((one) => among.filter((other) => part(other) === part(one)).length > f);
+  const shared = sharing(newest, decided);
+  return sharing(shared, whole)[f] ?? shared[f] ?? newest[Math.min(f, newest.length - 1)];
 }

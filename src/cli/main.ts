@@ -10,7 +10,7 @@ process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   process.exit(exitCodes.error);
 });
 // A host decides by its role.
-if (process.argv[2] !== "start") optimiseLater();
+if (!process.argv.includes("start", 2)) optimiseLater();
 await run(process.argv.slice(2));
 // A process can hang for ever if its last work ends while V8 still compiles some of it (nodejs/node#54918).
 if (process.cpuUsage().user > 2_000_000) setTimeout(() => undefined, 50);

@@ -9,7 +9,7 @@ const special = new RegExp(`${colour}|${unseen}`, "gu");
 const unseenOnly = new RegExp(`(?!\\n)(?:${unseen})`, "gu");
 
 /** User and password in a URL. */
-const login = /(\bhttps?:\/\/)[^\s/@]*@/g;
+const login = /(\bhttps?:\/\/)[^\s/]*@/g;
 
 /**
  * Makes text from other hosts safe for a terminal: it cannot move the cursor, retitle the window or hide characters, and passwords in URLs stay secret.

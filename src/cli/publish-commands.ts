@@ -166,8 +166,7 @@ export async function publish(
   if (options.embargo !== undefined) await checkSealable(tree, trust, options);
   await checkReceiptFile(options);
   const upload = progressBar("upload", "bytes");
-  const startedAt = performance.now();
-  const { embargo: untilMs } = options;
+  const [startedAt, untilMs] = [performance.now(), options.embargo];
   const how = {
     ...{ trust, writers: serversOf(options, trust), signer, plan, local },
     onProgress: ({ doneBytes, totalBytes }: PublishProgress) =>
@@ -181,7 +180,8 @@ export async function publish(
     return tellSealed({ plan, omissions }, sealed, { ...options, untilMs });
   }
   const stopTelling = tellWhyItWaits(trust, { tree, publisher: signer.publicKey });
-  const published = await publishChanges({ ...how, ...witnessOptions(options) }).finally(() => {
+  const publishing = publishChanges({ ...how, ...witnessOptions(options) });
+  const published = await warnIfInterrupted(tree, publishing).finally(() => {
     stopTelling();
     upload.stop();
   });
@@ -193,6 +193,23 @@ export async function publish(
   });
   if (!(await isSignedTree({ tree, trust, options }).catch(() => true)))
     await rememberRoot({ tree, plan, local, cache, client }, published);
+}
+
+/** While an update is on its way, a signal ends the command with a warning: nobody can take the update back. */
+function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> {
+  const signals = ["SIGINT", "SIGTERM"] as const;
+  const stop = (): void => {
+    for (const signal of signals) process.off(signal, warn);
+  };
+  const warn = (signal: NodeJS.Signals): void => {
+    stop();
+    note(
+      `\nsmalti: interrupted, but the update may still be published: see smalti log ${tree}, or run this again`,
+    );
+    process.kill(process.pid, signal);
+  };
+  for (const signal of signals) process.on(signal, warn);
+  return publishing.finally(stop);
 }
 
 /** Remembers what the tree has now, which saves the next run some time; nothing if no server answers. */

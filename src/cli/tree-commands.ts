@@ -234,7 +234,8 @@ function logCommand(program: Command): void {
     ),
   )
     .option("-n, --number <n>", "how many heights to list", heightFlag, 20)
-    .action(async (tree: string | undefined, options: CommonOptions & { number: number }) => {
+    .action(async (typed: string | undefined, options: CommonOptions & { number: number }) => {
+      const tree = typed?.replace(/^\/+|\/+$/g, "") || undefined;
       const trust = await trustOf(options);
       const query = `limit=${options.number}${tree === undefined ? "" : `&tree=${encodeURIComponent(tree)}`}`;
       const { server, answer: heights } = await askAny(serversOf(options, trust), (one, signal) =>

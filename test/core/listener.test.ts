@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Author, type Digest, flagDays, limits, Prng } from "../../src/core/base/index.ts";
+import { Author, type Digest, flagDays, fromHex, limits, Prng } from "../../src/core/base/index.ts";
+import { encode } from "../../src/core/codec/index.ts";
 import { type AcceptedBatch, type Segment, segmentOf } from "../../src/core/consensus/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import {
   encodeHeld,
+  encodeState,
   type MirrorState,
   messageKinds,
   numbersPerMs,
@@ -13,6 +15,7 @@ import {
   signChange,
 } from "../../src/core/mirror/index.ts";
 import { initialState, Listener, mirrorConfigOf } from "../../src/core/replica/index.ts";
+import { encodePosition, readPosition } from "../../src/core/replica/listener-position.ts";
 import { castOf } from "../support/evidence-cast.ts";
 import { executeWhole } from "../support/execute.ts";
 
@@ -147,4 +150,16 @@ test("a listener forgets the same clients as hosts do", () => {
     [false, false],
     "their numbers stay used",
   );
+});
+
+test("a position with any bit flipped is refused; one without a checksum is still read", () => {
+  const of = { group, epoch: 0, next: 5, state: initialState(network), clients: [], entries: [] };
+  const position = encodePosition(of);
+  for (let bit = 0; bit < 8 * position.length; bit++) {
+    const damaged = position.map((byte, i) => (i === bit >> 3 ? byte ^ (1 << (bit % 8)) : byte));
+    assert.equal(readPosition(damaged).ok, false, `bit ${bit}`);
+  }
+  const first = encode([1, fromHex(group), 0, 5, encodeState(of.state), [], []]);
+  assert.ok(readPosition(first).ok);
+  assert.deepEqual(readPosition(first), readPosition(position));
 });

@@ -124,6 +124,16 @@ describe("a large blob fetched in parts", () => {
     assert.equal(await arriving.bring(source, right, by), limits.blobChunkBytes, "what differs");
   });
 
+  test("nor does a false size, or a list that no source has", async () => {
+    const [first = assert.fail("no parts"), , last = first] = partsOf();
+    const nowhere = chunksDigest(new Uint8Array(32));
+    for (const claim of [{ size: content.length - 1 }, { chunks: nowhere }]) {
+      const arriving = new ArrivingBlobs(new SimBlobStore());
+      await arriving.bring(source, { ...first, blob: { ...first.blob, ...claim } }, by);
+      assert.equal(await arriving.bring(source, last, by), last.end - last.start);
+    }
+  });
+
   test("a blob whose published chunk list is wrong is left to be fetched as a whole", async () => {
     const other = Buffer.from(content);
     other.writeUInt8((other.at(9) ?? 0) ^ 1, 9);

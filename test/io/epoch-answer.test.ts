@@ -24,3 +24,8 @@ test("nor does a liar that agrees on the decisions, and invents the rest", () =>
   const [honest, other] = [report(1, 500), report(1, 501)];
   assert.equal(newestReport([report(1, 999_999), honest, other], 1), other);
 });
+
+test("nor one whose time lies between those of the others", () => {
+  const liar = { ...report(1, 501), warnings: ["invented"] };
+  assert.notEqual(newestReport([report(1, 500), liar, report(1, 502)], 1), liar);
+});

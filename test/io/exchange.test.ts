@@ -64,6 +64,33 @@ describe("one HTTP exchange", () => {
     }
   });
 
+  test("a server that sends only interim answers is given up", async () => {
+    answer = (_, response) => {
+      for (let i = 0; i < 100; i++) response.writeProcessing();
+      response.end();
+    };
+    await assert.rejects(askBytes(url(), 10), /interim answers only/);
+  });
+
+  test("only a body of a stated length is read in large pieces: others may take long to parse", async () => {
+    const body = Buffer.alloc(8 * 2 ** 20);
+    const longestOf = async (): Promise<number> => {
+      let longest = 0;
+      const { body: pieces } = await ask(url());
+      await once(
+        pieces.on("data", ({ length }) => {
+          longest = Math.max(longest, length);
+        }),
+        "end",
+      );
+      return longest;
+    };
+    answer = (_, response) => response.end(body);
+    assert.ok((await longestOf()) > 65_536);
+    answer = (_, response) => response.write(body, () => response.end());
+    assert.ok((await longestOf()) <= 65_536);
+  });
+
   test("a request that was given up before it began is no uncaught error", async () => {
     answer = (_, response) => response.end("ok");
     await askBytes(url(), 10);

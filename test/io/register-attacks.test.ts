@@ -298,12 +298,20 @@ describe("the hand-over to a new committee while one old member lies", () => {
       const refounded = { timeMs: 1, document: "0".repeat(64) as Digest, signers: [] };
       return { ...network, parent: { ...parent, at: { ...parent.at, refounded } } };
     };
-    // Two of four members are gone for good.
-    const isGone: Lie = (author) => (author > 1 ? new Error("gone") : undefined);
+    let asked = 0;
+    // Two of four members are gone for good. The other new ones are there, and have nothing.
+    const isGone: Lie = (author) => {
+      if (author === 7) asked++;
+      return author === 2 || author === 3 ? new Error("gone") : undefined;
+    };
     const hosts = await takeOver(net, isGone, lost);
     await until(() => heldAt(hosts.stores[4], "x") !== undefined);
-    assert.equal(hosts.desks[4]?.isReady, false);
-    hosts.nowMs = 31_000;
+    while (hosts.nowMs <= 30_000) {
+      assert.equal(hosts.desks[4]?.isReady, false);
+      const before = asked;
+      await until(() => asked > before);
+      hosts.nowMs += 4000;
+    }
     await until(() => hosts.desks[4]?.isReady === true);
     await hosts.stop();
   });

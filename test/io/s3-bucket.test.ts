@@ -140,6 +140,13 @@ describe("a bucket whose answers hide an error", () => {
     await assert.rejects(bucket.get("file", 0, 10), { code: "BUCKET_FAILED" });
   });
 
+  test("a login page is no upload", async () => {
+    const path = join(work, "small");
+    await writeFile(path, "content");
+    answer = (_, response) => response.end("<html>Please log in</html>");
+    await assert.rejects(bucket.put("small", { path, bytes: 7 }), { code: "BUCKET_FAILED" });
+  });
+
   test("an upload in parts that ends with 200 and an error is no upload", async () => {
     const path = join(work, "large");
     const bytes = 9 * 1024 * 1024;

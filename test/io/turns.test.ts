@@ -3,10 +3,10 @@ import { test } from "node:test";
 import { turnsOf } from "../../src/app/signing/turns.ts";
 import { Digest, PublicKey } from "../../src/core/base/index.ts";
 
-const waiting = (id: number, publisher: number, size = 1, failures = 0, served = 0) => ({
+const waiting = (id: number, publisher: number, size = 1, failures = 0) => ({
   id: Digest(String(id).padStart(64, "0")),
   publisher: PublicKey(String(publisher).padStart(64, "0")),
-  ...{ size, failures, served },
+  ...{ size, failures },
 });
 const chosen = (...all: readonly ReturnType<typeof waiting>[]): readonly number[] =>
   [...turnsOf(all)].map(Number);
@@ -20,8 +20,8 @@ test("publishers take turns, with so many updates each and so many in all", () =
   assert.deepEqual(all.slice(0, 6), [10, 20, 30, 40, 50, 11]);
 });
 
-test("of two long updates, the one goes first whose publisher was served longer ago", () => {
-  assert.deepEqual(chosen(waiting(1, 1, 9, 0, 7), waiting(2, 1, 9, 0, 7), waiting(3, 2, 9)), [3]);
+test("of two long updates, the one goes first that was ordered first", () => {
+  assert.deepEqual(chosen(waiting(2, 1, 9), waiting(1, 2, 9)), [2]);
 });
 
 test("a long update waits for others of its publisher and for other long ones, and stops nobody else", () => {

@@ -1,10 +1,25 @@
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { copyFile, readFile, rm, writeFile } from "node:fs/promises";
+import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { main } from "../support/cli.ts";
 import { type Net, startNet, until } from "../support/net.ts";
 import { publishText } from "../support/publishing.ts";
+
+/** Answers a request as a proxy in front of a host would. */
+function passOn(asked: IncomingMessage, response: ServerResponse, host: string): void {
+  const { url, method, headers } = asked;
+  asked.pipe(
+    request(`${host}${url}`, { method, headers }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode ?? 500, answer.headers)),
+    ),
+  );
+}
 
 describe("common mistakes, and their error messages", () => {
   let net: Net;
@@ -32,6 +47,60 @@ describe("common mistakes, and their error messages", () => {
       2,
       /put other words before it/,
     );
+  });
+
+  test("a password in an address goes to that server, and appears nowhere", async () => {
+    const seen = new Set<string | undefined>();
+    const proxy = createServer((asked, response) => {
+      seen.add(asked.headers.authorization);
+      passOn(asked, response, net.host("r0").http);
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    const address = `bob:p@ssword@127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    try {
+      for (const args of [
+        ["log", "handbook/", "-o", "json", "--from", `http://${address}`],
+        ["evidence", "collect", `http://${address}/handbook/x`],
+      ]) {
+        const said = await net.must(...args);
+        assert.match(said, /handbook/);
+        assert.doesNotMatch(said, /ssword/);
+      }
+      assert.deepEqual([...seen], [`Basic ${btoa("bob:p@ssword")}`]);
+      await refused(["ls", "--from", address], 2, /not "…@127/);
+    } finally {
+      proxy.closeAllConnections();
+      proxy.close();
+    }
+  });
+
+  test("an interrupted publisher is told that the update may still be published", async () => {
+    mkdirSync(at("interrupted"));
+    writeFileSync(at("interrupted", "a"), "1");
+    // It reads from the writer, and its upload gets no answer.
+    const silent = createServer((asked, response) => {
+      if (asked.url?.endsWith("/updates") === true) child.kill("SIGINT");
+      else passOn(asked, response, net.host("w0").http);
+    });
+    await once(silent.listen(0, "127.0.0.1"), "listening");
+    const from = `http://127.0.0.1:${(silent.address() as AddressInfo).port}`;
+    const args = [
+      "publish",
+      at("interrupted"),
+      "interrupted",
+      "--state",
+      at("state"),
+      "--from",
+      from,
+    ];
+    const child = spawn(process.execPath, [main, ...args], {
+      env: { ...process.env, SMALTI_HOME: net.directory },
+    });
+    const [said, [, signal]] = await Promise.all([child.stderr.toArray(), once(child, "close")]);
+    silent.closeAllConnections();
+    silent.close();
+    assert.equal(signal, "SIGINT");
+    assert.match(said.join(""), /may still be published: see smalti log interrupted/);
   });
 
   test("if no host answers, a proxy of the environment is named; so is an address in use", async () => {

@@ -130,10 +130,12 @@ export class Challenger {
       ...{ patienceMs, reach: this.#parts.neighbours.reach },
       ...(signal === undefined ? {} : { signal }),
     });
+    // An answer under another key would convict that key, and let this host go free.
+    if (said["key"] !== nodeKey) return { result: "unanswered" };
     // A wrong answer about a part proves nothing to others. It counts as no answer.
     const judged = start === undefined ? this.#judge({ digest, bytes, nonce }, said) : undefined;
     if (judged instanceof Uint8Array) return { result: "wrong", proof: judged };
-    const isRight = said["key"] === nodeKey && said["answer"] === possessionAnswer(nonce, bytes);
+    const isRight = said["answer"] === possessionAnswer(nonce, bytes);
     return { result: isRight && judged !== false ? "right" : "unanswered" };
   }
 

@@ -10,6 +10,7 @@ import {
 } from "../../core/accountability/index.ts";
 import { Digest, isDigest, isPublicKey, toHex } from "../../core/base/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
+import { loginFor } from "../http/index.ts";
 
 /** An HTTP answer about a file, with the host's receipt if it sent a valid one. */
 export interface SignedAnswer {
@@ -31,7 +32,7 @@ export async function askSigned(trust: Trust, url: string, bytesMax = 0): Promis
   const nonce = toHex(crypto.getRandomValues(new Uint8Array(16)));
   const accept = `smalti=();nonce="${nonce}";tag="${receiptTag}"`;
   const response = await fetch(url, {
-    headers: { "accept-signature": accept },
+    headers: { ...loginFor(url), "accept-signature": accept },
     redirect: "manual",
     signal: AbortSignal.timeout(60_000),
   });

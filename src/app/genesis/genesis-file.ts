@@ -90,6 +90,11 @@ export function readGenesis(
   } catch (error) {
     throw new ConfigError("GENESIS_MALFORMED", `${source} is not JSON: ${String(error)}`);
   }
+  if (v.is(v.object({ version: v.pipe(v.number(), v.minValue(3)) }), json))
+    throw new ConfigError(
+      "GENESIS_MALFORMED",
+      `${source} is of version ${json.version}, which a later release wrote: upgrade smalti`,
+    );
   const parsed = v.safeParse(genesisSchema, json);
   if (!parsed.success)
     throw new ConfigError("GENESIS_MALFORMED", `${source}: ${issueText(parsed.issues)}`);

@@ -3,7 +3,8 @@ import type { Agent as SecureAgent } from "node:https";
 import { pipeline } from "node:stream/promises";
 import { CodedError } from "../../core/base/index.ts";
 import { hostOf, isPrivateAddress, outsideOnly } from "./inside.ts";
-import { OneBufferAgent } from "./one-buffer-agent.ts";
+import { loginFor } from "./logins.ts";
+import { OneBufferAgent, readInBulk } from "./one-buffer-agent.ts";
 
 /** A response whose headers have arrived. The caller must read its body or {@link drop} it. */
 export interface Answer {
@@ -75,7 +76,8 @@ export function drop(body: IncomingMessage): void {
 
 /** Returns what sends the request. */
 async function opener(url: string, question: Question): Promise<() => ClientRequest> {
-  const { method, headers, patienceMs: timeout, signal, mayBeInside } = question;
+  const { method, patienceMs: timeout, signal, mayBeInside } = question;
+  const headers = { ...loginFor(url), ...question.headers };
   const options = { method, headers, timeout, ...(signal === undefined ? {} : { signal }) };
   const reach = mayBeInside ? "any" : "outside";
   if (!mayBeInside && isPrivateAddress(hostOf(url))) throw withinNetwork(url);
@@ -91,6 +93,9 @@ function isStream(body: Question["body"]): body is AsyncIterable<Uint8Array> {
   return body !== undefined && typeof body !== "string" && !(body instanceof Uint8Array);
 }
 
+/** Answers with a status of 1xx after which a request is given up. */
+const interimMax = 16;
+
 function answerTo(asked: ClientRequest, { body, patienceMs }: Question): Promise<Answer> {
   return new Promise((resolve, reject) => {
     const late = (): void =>
@@ -105,6 +110,11 @@ function answerTo(asked: ClientRequest, { body, patienceMs }: Question): Promise
       reject(error);
     };
     asked.once("timeout", late).once("finish", startTimer).on("error", failed);
+    let interim = 0;
+    asked.on("information", () => {
+      if (++interim === interimMax)
+        asked.destroy(new CodedError("NO_SERVER", "the server sends interim answers only"));
+    });
     // A switch to another protocol (101) ends the request without an error event.
     asked.once("close", () => {
       if (!hasAnswered)
@@ -115,6 +125,7 @@ function answerTo(asked: ClientRequest, { body, patienceMs }: Question): Promise
       clearTimeout(headTimer);
       asked.off("timeout", late).off("finish", startTimer);
       giveUpWhenIdle(answer, patienceMs);
+      readInBulk(answer);
       // A server that answers before it received the whole body does not want the rest. Node sends no more of it.
       answer.once("end", () => {
         if (!asked.writableFinished) asked.destroy();

@@ -11,6 +11,8 @@ import { pause, type RegisterWay } from "./way.ts";
 const lookMs = 20;
 /** After a committee was lost, the transfer ends once nothing has arrived for so long, milliseconds. */
 const lostMs = 30_000;
+/** Time for which a member that has answered counts as reachable, milliseconds. */
+const heardForMs = 5000;
 
 /** Progress of a new server of registers. */
 export interface ArrivalProgress {
@@ -101,16 +103,25 @@ export class Arrival {
   }
 
   get #isComplete(): boolean {
-    return (
-      this.progress.until === registerKeys.end ||
-      (this.#isLost && this.#nowMs() - this.#movedMs > lostMs)
-    );
+    if (this.progress.until === registerKeys.end) return true;
+    if (!this.#isLost) return false;
+    if (this.#isCutOff) this.#movedMs = this.#nowMs();
+    return this.#nowMs() - this.#movedMs > lostMs;
+  }
+
+  /** Whether too few present members answer. Silence then says nothing about what they have. */
+  get #isCutOff(): boolean {
+    const { needed = 0, walks = [] } = this.#circles.at(-1) ?? {};
+    const isThere = ({ reached, heardMs }: Walk): boolean =>
+      reached === registerKeys.end || this.#nowMs() - heardMs < heardForMs;
+    return walks.filter(isThere).length < Math.min(needed, walks.length);
   }
 
   #ask(committee: Network, needed: number): void {
     const { signal } = this.#stop;
     const trail = {
       ...{ committee, trust: this.#trust, store: this.#store, way: this.#way, signal },
+      nowMs: this.#nowMs,
       offers: new Offers(this.#store, committee.faults.f),
       onTaken: (): void => {
         this.#taken++;

@@ -42,7 +42,11 @@ export interface Trail {
   readonly offers: Offers;
   readonly signal: AbortSignal;
   readonly onTaken: () => void;
+  readonly nowMs: () => number;
 }
+
+/** What a member says that is there, but has nothing to hand over now. */
+const refusals: readonly unknown[] = ["NOT_READY", "NOT_FOUND", "BEHIND"];
 
 /**
  * Walks through everything that one member has, page by page. It continues only once all values of a page are here,
@@ -54,6 +58,8 @@ export class Walk {
   #isSlow = false;
   /** Everything that the member has up to this key is here and durable. */
   reached = "";
+  /** When the member last answered or refused, milliseconds. */
+  heardMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(trail: Trail, member: number) {
     this.#trail = trail;
@@ -65,14 +71,17 @@ export class Walk {
     while (!signal.aborted && this.reached !== registerKeys.end) {
       try {
         const { items, until } = await this.#inventory();
+        this.heardMs = this.#trail.nowMs();
         const offers = items.map((stock) => this.#trail.offers.take(this.#member, stock));
         if (await this.#bring(offers)) {
           await store.flushed();
           this.reached = until ?? registerKeys.end;
           continue;
         }
-      } catch {
+      } catch (error) {
         // The member is not ready, keeps nothing of that epoch any more, or lies. It is asked again.
+        if (refusals.includes((error as { code?: unknown }).code))
+          this.heardMs = this.#trail.nowMs();
       }
       await pause(way, againMs, signal);
     }

@@ -24,18 +24,21 @@ const remembered = { ms: 600_000, chunks: 2 ** 21 };
 /** Stands for the publisher among the sources. It is at fault if the chunks match its list, but not the blob. */
 const publisher = "";
 
+/** Names a blob together with what a publisher says of it, so that a false claim harms no true one. */
+const claimOf = ({ digest, size, chunks }: Parted): string => `${digest} ${size} ${chunks}`;
+
 /** Tracks which chunks of a blob have arrived and were checked. */
 class Arriving {
   readonly list: Uint8Array;
-  /** Digest of the list. */
-  readonly chunks: Digest;
+  /** What a publisher said of the blob. */
+  readonly claim: string;
   readonly #size: number;
   readonly #isHere: boolean[];
 
-  constructor(list: Uint8Array, { size, chunks }: Parted) {
+  constructor(list: Uint8Array, blob: Parted) {
     this.list = list;
-    this.chunks = chunks;
-    this.#size = size;
+    this.claim = claimOf(blob);
+    this.#size = blob.size;
     this.#isHere = Array<boolean>(list.length / 32).fill(false);
   }
 
@@ -95,7 +98,7 @@ export class ArrivingBlobs {
     updateAgeOnGet: true,
   });
   /** Sources whose list of a blob's chunks was not the one that the publisher named. */
-  readonly #untrue = new Map<Digest, ReadonlySet<string>>();
+  readonly #untrue = new Map<string, ReadonlySet<string>>();
 
   constructor(blobs: BlobStore, reach?: Reach) {
     this.#blobs = blobs;
@@ -103,8 +106,8 @@ export class ArrivingBlobs {
   }
 
   /** Whether a blob can be fetched in parts. If its list of chunks is wrong, it can be fetched only as a whole. */
-  isParted({ digest }: Parted): boolean {
-    const untrue = this.#untrue.get(digest);
+  isParted(blob: Parted): boolean {
+    const untrue = this.#untrue.get(claimOf(blob));
     return untrue === undefined || (untrue.size < otherListsMax && !untrue.has(publisher));
   }
 
@@ -112,8 +115,8 @@ export class ArrivingBlobs {
    * Records whose list of chunks does not match. A source may have lied, so it takes several of them to blame the
    * publisher's list.
    */
-  #onOtherList(digest: Digest, whose: string): void {
-    this.#untrue.set(digest, new Set(this.#untrue.get(digest)).add(whose));
+  #onOtherList(claim: string, whose: string): void {
+    this.#untrue.set(claim, new Set(this.#untrue.get(claim)).add(whose));
     for (const oldest of this.#untrue.keys())
       if (this.#untrue.size > untrueMax) this.#untrue.delete(oldest);
   }
@@ -178,14 +181,15 @@ export class ArrivingBlobs {
    */
   async finish({ digest, size }: Parted): Promise<boolean> {
     if (this.#blobs.has(digest)) return true;
-    if (this.#known.get(digest)?.isWhole !== true) return false;
+    const known = this.#known.get(digest);
+    if (known?.isWhole !== true) return false;
     try {
       const nothing = Readable.from([]);
       return await this.#blobs.putLarge({ digest, size, offset: size, by }, nothing);
     } catch (error) {
       if (!(error instanceof BlobError)) throw error;
       // Any other code does not blame the publisher: another request may be completing the same blob.
-      if (error.code === "BLOB_CORRUPT") this.#onOtherList(digest, publisher);
+      if (error.code === "BLOB_CORRUPT") this.#onOtherList(known.claim, publisher);
       return false;
     } finally {
       this.#known.delete(digest);
@@ -197,14 +201,12 @@ export class ArrivingBlobs {
     blob: Parted,
     of: { readonly base: Digest | undefined; readonly patienceMs: number },
   ): Promise<Arriving | undefined> {
-    const { digest, chunks } = blob;
-    const known = this.#known.get(digest);
-    // Another publisher may have named a false list.
-    if (known?.chunks === chunks) return Promise.resolve(known);
-    const name = `${digest} ${chunks}`;
+    const name = claimOf(blob);
+    const known = this.#known.get(blob.digest);
+    if (known?.claim === name) return Promise.resolve(known);
     const begun = this.#opening.get(name);
     if (begun !== undefined) return begun;
-    if (this.#untrue.get(digest)?.has(source) === true) return Promise.resolve(undefined);
+    if (this.#untrue.get(name)?.has(source) === true) return Promise.resolve(undefined);
     const opening = this.#begin(source, blob, of).finally(() => this.#opening.delete(name));
     this.#opening.set(name, opening);
     return opening;
@@ -220,7 +222,7 @@ export class ArrivingBlobs {
     const url = `${source}/.smalti/v1/blobs/${digest}/chunks`;
     const list = new Uint8Array(await askBytes(url, bytes, { patienceMs, reach: this.#reach }));
     if (list.length !== bytes || chunksDigest(list) !== chunks) {
-      this.#onOtherList(digest, source);
+      this.#onOtherList(claimOf(blob), source);
       return undefined;
     }
     const arriving = new Arriving(list, blob);

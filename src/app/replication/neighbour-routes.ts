@@ -82,7 +82,7 @@ export function neighbourRoutes(server: FastifyInstance, now: () => NeighbourHos
     const part = now().part(digest, from, to);
     if (part === undefined) return refuseCode(reply, "NOT_FOUND", "these bytes are not here yet");
     reply.header("cache-control", "no-store").type("application/octet-stream");
-    return sendMany(request, reply, buffersOf(part));
+    return sendMany(request, reply.header("content-length", to - from), buffersOf(part));
   });
   server.get("/.smalti/neighbours.json", (_, reply) =>
     reply.header("cache-control", "no-store").send(now().report()),

@@ -4,7 +4,6 @@ export {
   createHome,
   createTestnet,
   genesisWriter,
-  type HomeIdentity,
   type Lie,
   type Testnet,
   type TestnetHost,

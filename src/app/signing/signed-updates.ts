@@ -2,7 +2,6 @@ import {
   CodedError,
   type Digest,
   defined,
-  limits,
   type PublicKey,
   type Steps,
 } from "../../core/base/index.ts";
@@ -55,9 +54,6 @@ export class SignedUpdates {
   /** Updates whose turn it is. */
   #turns: ReadonlySet<Digest> = new Set();
   readonly #waiting = new Map<Digest, WaitingUpdate>();
-  /** Publishers in the order in which an update of theirs was finished last. */
-  readonly #served = new Map<PublicKey, number>();
-  #finished = 0;
   readonly #working = new Limiter(workAtOnce, Number.POSITIVE_INFINITY);
   readonly #workInLine = new FairQueue<PublicKey>(workOfOne);
   /** Why the files of an update cannot be signed, and by which rules that is final. */
@@ -80,26 +76,13 @@ export class SignedUpdates {
   look(): void {
     const { pending, policy } = this.#of.role.state;
     for (const id of this.#problems.keys()) if (!pending.has(id)) this.#problems.delete(id);
-    for (const [id, { publisher }] of this.#waiting)
-      if (!pending.has(id)) this.#left(id, publisher);
+    for (const id of this.#waiting.keys()) if (!pending.has(id)) this.#waiting.delete(id);
     const due = [...pending.values()].filter(
       (update) => this.#problems.get(update.id)?.finalBy !== policy && this.#isDue(update),
     );
-    const served = ({ publisher }: PendingUpdate): number => this.#served.get(publisher) ?? 0;
-    this.#turns = turnsOf(
-      due.map((one) => ({ ...this.#waitingOf(one), id: one.id, served: served(one) })),
-    );
+    this.#turns = turnsOf(due.map((one) => ({ ...this.#waitingOf(one), id: one.id })));
     for (const update of due)
       if (this.#turns.has(update.id) && !this.#open.has(update.id)) void this.#start(update);
-  }
-
-  /** Notes that an update does not wait any more. */
-  #left(id: Digest, publisher: PublicKey): void {
-    this.#waiting.delete(id);
-    this.#served.delete(publisher);
-    this.#served.set(publisher, ++this.#finished);
-    for (const oldest of this.#served.keys())
-      if (this.#served.size > limits.pendingUpdatesMax) this.#served.delete(oldest);
   }
 
   #waitingOf({ id, wire, publisher }: PendingUpdate): WaitingUpdate {

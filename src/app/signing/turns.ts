@@ -8,16 +8,14 @@ interface Waiting {
   readonly size: number;
   /** How often signing it took too long. */
   readonly failures: number;
-  /** When an update of this publisher was finished last, as a rising number; 0 if none was. */
-  readonly served: number;
 }
 
 /** Total size of the updates that are signed at a time, and of those of one publisher. A larger one is *long*. */
 const most = { all: 32, ofOne: 8 };
 
 /**
- * Chooses the updates that are signed now, from all that wait, in the order of the state. Every writer chooses alike: if
- * each signed another update first, none would have a quorum. Publishers take turns, and an update that takes too long
+ * Chooses the updates that are signed now, from all that wait, in the order of the state. Every writer chooses alike, also
+ * after a restart: if each signed another update first, none would have a quorum. Publishers take turns, and an update that takes too long
  * lets others go first. A long one is signed beside no other one of its publisher and beside no other long one. So nobody
  * can stop the rest.
  */
@@ -28,7 +26,7 @@ export function turnsOf(waiting: readonly Waiting[]): ReadonlySet<Digest> {
     places.set(one.publisher, place + 1);
     return { ...one, place };
   });
-  ranked.sort((a, b) => a.failures - b.failures || a.place - b.place || a.served - b.served);
+  ranked.sort((a, b) => a.failures - b.failures || a.place - b.place);
   const chosen = new Set<Digest>();
   const sizes = new Map<PublicKey, number>();
   let [size, hasLong] = [0, false];

@@ -3,6 +3,7 @@ import {
   type Digest,
   fromHex,
   limits,
+  ok,
   type PublicKey,
   type Result,
 } from "../base/index.ts";
@@ -19,6 +20,7 @@ import {
   type Shape,
   text,
 } from "../codec/index.ts";
+import { sha256 } from "../crypto/index.ts";
 import {
   type ClientNumbers,
   decodeState,
@@ -46,13 +48,25 @@ export function encodePosition(position: Position): Uint8Array {
     ...[fromHex(client), turn, runsOf(of)],
     ...(sinceMs === 0 ? [] : [sinceMs]),
   ]);
-  return encode([1, fromHex(group), epoch, next, encodeState(state), numbers, entries]);
+  const body = encode([1, fromHex(group), epoch, next, encodeState(state), numbers, entries]);
+  return encode([2, body, fromHex(sha256(body))]);
 }
 
 /** Reads {@link encodePosition}. Faults: MALFORMED_*, NOT_CANONICAL. */
 export function readPosition(encoded: Uint8Array): Result<Position> {
-  return read(encoded, positionShape, "position", positionItemsMax);
+  const body = encoded[0] === listOfThree ? read(encoded, checkedShape, "position") : ok(encoded);
+  return body.ok ? read(body.value, positionShape, "position", positionItemsMax) : body;
 }
+
+/** First byte of version 2, which is version 1 with its digest: a damaged position could make a reader skip messages. */
+const listOfThree = 0x83;
+
+const checkedShape: Shape<Uint8Array> = (value, what) => {
+  const [version, body, sum] = fields(3)(value, what);
+  require(version === 2, `${what} is of version 2`);
+  require(body instanceof Uint8Array && sha256(body) === digest(sum, what), `${what} is undamaged`);
+  return body;
+};
 
 /** Consecutive numbers as pairs of the first one and their count: most clients count up. */
 function runsOf(numbers: readonly number[]): number[][] {

@@ -59,9 +59,8 @@ export function openS3Bucket(options: S3Options): Bucket {
         );
         if (status !== 200) throw new BucketError(where, `HTTP ${status}`);
       });
-      if (bytes <= partBytes) return;
-      // The end of an upload in parts may be answered by 200 and an error in the body (Amazon S3,
-      // CompleteMultipartUpload). The local bytes are freed afterwards, so what counts is what is there.
+      // A proxy may answer 200 with a login page, and so may the end of an upload in parts, with an error in the body
+      // (Amazon S3, CompleteMultipartUpload). The local bytes are freed afterwards, so what counts is what is there.
       const stored = await again(requests, where, () => client.getContentLength(keyOf(name)));
       if (stored !== bytes) throw new BucketError(where, `it has ${stored} bytes of ${name}`);
     },
