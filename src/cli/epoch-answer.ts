@@ -47,7 +47,13 @@ const schema = v.object({
 export function readEpochReport(json: unknown): EpochReport | undefined {
   const read = v.safeParse(schema, json);
   // The schema mirrors the type, and its checks are those of the branded fields.
-  return read.success ? (read.output as unknown as EpochReport) : undefined;
+  return read.success && isFlat(read.output) ? (read.output as unknown as EpochReport) : undefined;
+}
+
+/** Whether a value is nested no deeper than a report is. Reports are compared as text, which takes a call per level. */
+function isFlat(value: unknown, levels = 16): boolean {
+  if (typeof value !== "object" || value === null) return true;
+  return levels > 0 && Object.values(value).every((one) => isFlat(one, levels - 1));
 }
 
 /** What administrators decided, as a report has it. Hosts differ in the rest while all goes on. */

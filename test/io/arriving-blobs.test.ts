@@ -99,7 +99,14 @@ describe("a large blob fetched in parts", () => {
     sent = 0;
     for (const part of partsOf()) await arriving.bring(source, part, { ...by, base });
     assert.ok(sent <= limits.blobChunkBytes, `${sent} bytes were sent`);
-    assert.equal(await arriving.finish({ digest, size: content.length, chunks: digest }), true);
+    assert.equal(
+      await arriving.finish({
+        digest,
+        size: content.length,
+        chunks: chunksDigest(listOf(content)),
+      }),
+      true,
+    );
   });
 
   test("fetching in parts ends after three wrong chunk lists, not after one", async () => {

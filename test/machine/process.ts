@@ -18,6 +18,8 @@ export function equip(of: Life, env: NodeJS.ProcessEnv): Own {
 
 /** Replaces `process` where each simulated process needs its own. */
 export function replaceProcess(): void {
+  // Readers would tune the real V8 by the real CPU time.
+  Object.defineProperty(process.versions, "v8", { value: "simulated" });
   const { env } = process;
   Object.defineProperty(process, "env", { get: () => own.get(life())?.env ?? env });
   const exit = process.exit.bind(process);

@@ -23,7 +23,7 @@ export async function askDurability(
   const { group, writers } = network;
   const reportOf = async (key: PublicKey, own: string) => {
     const { answers } = await askMany({
-      choice: new InOrder([...new Set([...(servers.includes(own) ? [own] : []), ...servers])]),
+      choice: new InOrder([...(servers.includes(own) ? [own] : []), ...servers]),
       ask: async (server, { signal }) => {
         const url = `${server}/.smalti/v1/audits/${key}`;
         const wire = await askBytes(url, limits.auditReportBytesMax, { patienceMs, signal });

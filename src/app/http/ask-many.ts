@@ -24,7 +24,7 @@ export class InOrder<Host> implements Choice<Host> {
     hosts: readonly Host[],
     { atOnce = 1, enough = 1 }: { readonly atOnce?: number; readonly enough?: number } = {},
   ) {
-    this.#hosts = hosts;
+    this.#hosts = [...new Set(hosts)];
     this.#enough = enough;
     this.#due = atOnce;
   }

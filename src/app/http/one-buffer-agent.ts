@@ -6,13 +6,15 @@ import { createConnection, type NetConnectOpts, type Socket } from "node:net";
  * heads and chunks of one byte take long to parse. So only a body of a stated length is read in bulk.
  */
 const readBytes = { usual: 64 * 1024, bulk: 1024 * 1024 };
-let buffers: { readonly usual: Buffer; readonly bulk: Buffer } | undefined;
-/** Connection → the last answer on it whose body is read in bulk. */
-const inBulk = new WeakMap<object, IncomingMessage>();
+let shared: Buffer | undefined;
+/** Connection → number of its bytes up to which they surely belong to such a body. */
+const bodyEnds = new WeakMap<Socket, number>();
 
-function newBuffers(): NonNullable<typeof buffers> {
-  const bulk = Buffer.allocUnsafeSlow(readBytes.bulk);
-  return { bulk, usual: bulk.subarray(0, readBytes.usual) };
+/** The part of the shared buffer into which a connection reads next. */
+function bufferFor(socket: Socket | undefined): Buffer {
+  shared ??= Buffer.allocUnsafeSlow(readBytes.bulk);
+  const left = socket === undefined ? 0 : (bodyEnds.get(socket) ?? 0) - socket.bytesRead;
+  return shared.subarray(0, Math.max(readBytes.usual, left));
 }
 
 /**
@@ -21,10 +23,8 @@ function newBuffers(): NonNullable<typeof buffers> {
  */
 export class OneBufferAgent extends Agent {
   override createConnection(options: ClientRequestArgs): Socket {
-    buffers ??= newBuffers();
-    const { usual, bulk } = buffers;
     let socket: Socket | undefined;
-    const buffer = (): Buffer => (socket && inBulk.get(socket)?.complete === false ? bulk : usual);
+    const buffer = (): Buffer => bufferFor(socket);
     const callback = (bytes: number, read: Uint8Array): boolean => {
       socket?.emit("data", read.subarray(0, bytes));
       // Whoever cannot take more pauses the connection.
@@ -35,8 +35,10 @@ export class OneBufferAgent extends Agent {
   }
 }
 
-/** Has the body of an answer read in large pieces, if it is long and needs no parsing. */
+/** Has the body of an answer read in large pieces, if it needs no parsing. */
 export function readInBulk(answer: IncomingMessage): void {
   const { "content-length": length, "transfer-encoding": coding } = answer.headers;
-  if (coding === undefined && Number(length) >= readBytes.bulk) inBulk.set(answer.socket, answer);
+  if (coding !== undefined || length === undefined) return;
+  // The read that brought the head may have brought some of the body.
+  bodyEnds.set(answer.socket, answer.socket.bytesRead - readBytes.usual + Number(length));
 }

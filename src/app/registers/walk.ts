@@ -46,7 +46,7 @@ export interface Trail {
 }
 
 /** What a member says that is there, but has nothing to hand over now. */
-const refusals: readonly unknown[] = ["NOT_READY", "NOT_FOUND", "BEHIND"];
+const refusals: readonly unknown[] = ["NOT_READY", "NOT_FOUND", "BEHIND", "BUSY"];
 
 /**
  * Walks through everything that one member has, page by page. It continues only once all values of a page are here,

@@ -179,10 +179,11 @@ export class ArrivingBlobs {
   /**
    * Verifies a blob as a whole and stores it, once all its parts have arrived. Returns false if that did not succeed.
    */
-  async finish({ digest, size }: Parted): Promise<boolean> {
+  async finish(blob: Parted): Promise<boolean> {
+    const { digest, size } = blob;
     if (this.#blobs.has(digest)) return true;
     const known = this.#known.get(digest);
-    if (known?.isWhole !== true) return false;
+    if (known?.claim !== claimOf(blob) || !known.isWhole) return false;
     try {
       const nothing = Readable.from([]);
       return await this.#blobs.putLarge({ digest, size, offset: size, by }, nothing);
