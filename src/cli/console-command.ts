@@ -2,6 +2,7 @@ import { spawn } from "node:child_process";
 import type { Command } from "commander";
 import { configureServer, consolePage, listenOn } from "../app/gateway/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
+import { loginFor } from "../app/http/index.ts";
 import { readSaved } from "../io/files/index.ts";
 import { pc } from "./colours.ts";
 import {
@@ -57,7 +58,7 @@ export function consoleCommand(program: Command): void {
 /** Throws USAGE if a browser cannot use the URL. */
 function checkUrl(url: string): void {
   if (!URL.canParse(url)) throw new ConfigError("USAGE", `--from takes URLs, not ${url}`);
-  if (new URL(url).username !== "")
+  if (new URL(url).username !== "" || "authorization" in loginFor(url))
     throw new ConfigError("USAGE", "a browser takes no URL with a password: leave it out");
 }
 
