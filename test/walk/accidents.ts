@@ -129,6 +129,18 @@ export const accidents = {
     when: (model) => isCalm(model) && model.embargoes.size === 0,
     run: (world, random) => sleepDays(world, 1 + random.below(3)),
   },
+  "check the data of a writer": {
+    weight: 3,
+    isSteady: true,
+    when: isCalm,
+    run: async (world, random) => {
+      const name = anyWriter(world.model, random);
+      world.typed.push(`kill ${name}`);
+      await stop(world, name);
+      await world.run(["fsck", "--home", world.host(name).home]);
+      await start(world, name);
+    },
+  },
   "back up a disk": {
     weight: 2,
     isSteady: true,
