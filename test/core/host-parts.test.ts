@@ -249,6 +249,24 @@ describe("cosigning (dag.md §13)", () => {
     );
   });
 
+  test("a slow clock does not date a new checkpoint back, unless nobody else cosigns", () => {
+    const waiting = () => {
+      const some = cosigning();
+      some.onDue(due(5), 9_000_000);
+      some.onCosignature(Author(1), by(1, 5, { timeS: 9000 }));
+      assert.deepEqual(some.onCosignature(Author(2), by(2, 5, { timeS: 9 })), []);
+      return some;
+    };
+    const lease = ([one]: ReturnType<Cosigning["renew"]>) =>
+      one?.type === "certified" ? leaseOf(one.note, network.quorum) : undefined;
+    assert.equal(lease(waiting().onCosignature(Author(3), by(3, 5, { timeS: 9000 }))), 9000);
+    const alone = waiting();
+    assert.equal(alone.renewAtMs, 9_001_000);
+    assert.deepEqual(alone.renew(9_000_999), []);
+    assert.equal(lease(alone.renew(9_001_000)), 9);
+    assert.equal(lease(waiting().renew(5000)), 9, "the own clock was set back");
+  });
+
   test("a host cosigns one root per size, and never a smaller size", () => {
     assert.deepEqual(types(cosigning(5).onDue(due(5), 1)), ["guard-checkpoint", "cosigned"]);
     assert.deepEqual(cosigning(5).onDue(due(5, rival), 1), []);

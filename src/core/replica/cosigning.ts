@@ -47,7 +47,12 @@ interface Collected {
   readonly cosignatures: Map<Author, Cosignature>;
   /** The first valid cosignature of each writer, whatever its root. */
   readonly first: Map<Author, SizedCosignature>;
+  /** Until when a further cosignature is awaited if a slow clock would date the lease back; `undefined`: no longer. */
+  patientUntilMs: number | undefined;
 }
+
+/** How long a new checkpoint waits for a cosignature that makes its lease recent, milliseconds. */
+const patienceMs = 1000;
 
 /**
  * Collects cosignatures on the checkpoints that this host computed itself, and adds its own. It cosigns a size only if
@@ -121,7 +126,8 @@ export class Cosigning {
   onDue(due: DueRecord, nowMs: number): readonly CosignEffect[] {
     if (due.size <= this.#certifiedSize) return [];
     const effects: CosignEffect[] = [];
-    const collected: Collected = { due, cosignatures: new Map(), first: new Map() };
+    const patientUntilMs = nowMs + patienceMs;
+    const collected: Collected = { due, cosignatures: new Map(), first: new Map(), patientUntilMs };
     this.#open.set(due.size, collected);
     this.#evictOpen();
     assert(this.#open.has(due.size), "older checkpoints make room for the newest");
@@ -139,16 +145,39 @@ export class Cosigning {
     return effects;
   }
 
-  /** When to cosign the newest certified checkpoint again. Infinite if this host's last cosignature is on another. */
+  /** When {@link renew} has something to do. */
   get renewAtMs(): number {
+    return Math.min(this.#signAgainAtMs, this.#held?.patientUntilMs ?? Number.POSITIVE_INFINITY);
+  }
+
+  /** The oldest checkpoint that a quorum cosigned, and that waits for a better lease. */
+  get #held(): Collected | undefined {
+    for (const one of this.#open.values())
+      if (one.cosignatures.size >= this.#network.quorum) return one;
+    return undefined;
+  }
+
+  /** When to cosign the newest certified checkpoint again. Infinite if this host's last cosignature is on another. */
+  get #signAgainAtMs(): number {
     const isNewest = this.#last !== undefined && this.#mine?.size === this.#last.due.size;
     if (!isNewest || this.#mine === undefined) return Number.POSITIVE_INFINITY;
     return this.#mine.timeS * 1000 + this.#leaseEveryMs;
   }
 
-  /** If it is time, cosigns the newest certified checkpoint again: it is still the newest (C2SP tlog-cosignature). */
+  /**
+   * If it is time, certifies a checkpoint that waited in vain, or cosigns the newest certified one again: it is still the
+   * newest (C2SP tlog-cosignature).
+   */
   renew(nowMs: number): readonly CosignEffect[] {
-    return this.#last === undefined || nowMs < this.renewAtMs ? [] : this.#sign(this.#last, nowMs);
+    const held = this.#held;
+    // The clock may have been set back meanwhile.
+    const leftMs = (held?.patientUntilMs ?? nowMs) - nowMs;
+    if (held !== undefined && (leftMs <= 0 || leftMs > patienceMs)) {
+      held.patientUntilMs = undefined;
+      return this.#certify(held);
+    }
+    const last = this.#last;
+    return last === undefined || nowMs < this.#signAgainAtMs ? [] : this.#sign(last, nowMs);
   }
 
   #sign(collected: Collected, nowMs: number): readonly CosignEffect[] {
@@ -242,6 +271,7 @@ export class Cosigning {
     const isRenewal = due.size === this.#certifiedSize;
     if (isRenewal && 1000 * (leaseS - (this.#last?.leaseS ?? 0)) < this.#leaseEveryMs / 2)
       return [];
+    if (!isRenewal && collected.patientUntilMs !== undefined && this.#isDatedBack(times)) return [];
     this.#settle(collected, leaseS);
     const ordered = [...cosignatures]
       .sort(([a], [b]) => a - b)
@@ -249,6 +279,16 @@ export class Cosigning {
     const note = writeNote(this.#checkpoint(due), ordered, this.#network.cosigners);
     assert(leaseOf(note, quorum) === leaseS, "the note proves the lease");
     return [{ type: "certified", due, note }];
+  }
+
+  /**
+   * Whether the lease of these times, newest first, is far behind an honest writer's clock, and a further cosignature
+   * could mend that. Clients would refuse the new state as stale.
+   */
+  #isDatedBack(times: readonly number[]): boolean {
+    const { quorum, writers } = this.#network;
+    const behindS = (times[writers.length - quorum] ?? 0) - (times[quorum - 1] ?? 0);
+    return times.length < writers.length && 1000 * behindS > this.#leaseEveryMs / 2;
   }
 
   #checkpoint({ size, root }: Pick<Checkpoint, "size" | "root">): Checkpoint {

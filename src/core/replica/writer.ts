@@ -394,7 +394,7 @@ export class WriterHost {
     const { cosignature } = this.#replica;
     assert(!hasLeft || cosignature === undefined, "a host that left its group does not cosign");
     // Not while the disk may be an older copy: the newest checkpoint there may not be the newest that this host saw.
-    if (this.#consensus.isCurrent && !hasLeft) this.#onReplicaEffects(this.#replica.renew(nowMs));
+    if (this.#consensus.isCurrent) this.#onReplicaEffects(this.#replica.renew(nowMs));
   }
 
   /** Requests frames that other writers should have passed on. */
