@@ -4,6 +4,7 @@ import type { Setting } from "./world.ts";
 
 type Story = Pick<Setting, "consensus" | "lie" | "writers"> & {
   readonly says: string;
+  readonly seed?: number;
   /** A step draws from the number of its place, unless it names another. */
   readonly steps: readonly (StepName | WalkStep)[];
 };
@@ -33,6 +34,27 @@ const stories: readonly Story[] = [
     says: "the same with a collector of votes",
     consensus: "collector",
     steps: ["publish", "start it again", "lose a disk", "stop a writer", "publish"],
+  },
+  {
+    says: "a writer with a slow clock is among the first to cosign",
+    consensus: "pbft",
+    seed: 5_300_022,
+    steps: [
+      { name: "a clock goes wrong", seed: 217_653_281 },
+      { name: "end the epoch", seed: 249_473_422 },
+      { name: "two publishers write the same file", seed: 775_415_585 },
+    ],
+  },
+  {
+    says: "a writer with a slow clock takes the end of an epoch in an idle network",
+    consensus: "dag",
+    lie: "forget",
+    seed: 5_300_029,
+    steps: [
+      { name: "lose two writers, and refound the network", seed: 224_663_722 },
+      { name: "a clock goes wrong", seed: 394_293_452 },
+      { name: "end the epoch", seed: 510_182_947 },
+    ],
   },
   {
     says: "a split right after the end of an epoch",

@@ -38,8 +38,8 @@ import { OrderClock } from "./order-clock.ts";
 /** A message is not submitted again within this time, milliseconds. Each administrator has room for `orderedMax`. */
 const againMs = 10_000;
 const orderedMax = 64;
-/** Age of the last commit from which on a network counts as idle, milliseconds. */
-const idleMs = 2000;
+/** Commits after which the order's clock is right, and how long they are awaited, milliseconds. */
+const [stamps, stampsMs] = [2, 2000];
 
 interface ChangeParts {
   readonly network: Network;
@@ -196,16 +196,17 @@ export class ChangeDesk {
   }
 
   /**
-   * Submits a message. Hosts judge it by the time of the order, which stands still while the network is idle. A timestamp
-   * goes first then: otherwise a change would be out of time, or an epoch would end before all writers had new keys.
+   * Submits a message. Hosts judge it by the time of the order, which stands still while the network is idle. So
+   * timestamps go first: otherwise a change would be out of time, or an epoch would end before all writers had new keys.
+   * They always do, since this host's clock may be too wrong to tell whether the order's is.
    */
   async #submit(kind: number, wire: Uint8Array): Promise<void> {
     const { network, role } = this.#parts;
-    const { commit, tsMs } = role.state;
-    if (Date.now() - tsMs > idleMs) {
+    const endMs = performance.now() + stampsMs;
+    for (let i = 0; i < stamps && performance.now() < endMs; i++) {
+      const { index } = role.state.commit;
       role.order(messageKinds.timeUp, encodeTimeUp(network.epoch));
-      const endMs = performance.now() + idleMs;
-      while (role.state.commit.index === commit.index && performance.now() < endMs) await sleep(25);
+      while (role.state.commit.index === index && performance.now() < endMs) await sleep(25);
     }
     role.order(kind, wire);
   }
