@@ -1,46 +1,15 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { statSync } from "node:fs";
-import { cp, mkdtemp, readFile, rm } from "node:fs/promises";
+import { cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { sha256 } from "../../src/core/crypto/index.ts";
-import { type Bucket, BucketError, type StateStore } from "../../src/io/ports/index.ts";
+import type { Bucket, StateStore } from "../../src/io/ports/index.ts";
 import { type FileBlobStore, openBlobStore, openStateStore } from "../../src/io/storage/index.ts";
+import { PlainBucket } from "../support/plain-bucket.ts";
 import { until } from "../support/until.ts";
-
-/** A bucket in memory. */
-class MemoryBucket implements Bucket {
-  readonly where = "memory";
-  readonly files = new Map<string, Uint8Array>();
-  readonly removed: string[] = [];
-  mayRemove = true;
-  quota = Infinity;
-
-  async put(name: string, { path, bytes }: { readonly path: string; readonly bytes: number }) {
-    const used = [...this.files.values()].reduce((sum, { length }) => sum + length, 0);
-    if (used + bytes > this.quota) throw new BucketError(this.where, "HTTP 403 QuotaExceeded");
-    this.files.set(name, await readFile(path));
-  }
-
-  async get(name: string, from: number, to: number) {
-    return this.files.get(name)?.subarray(from, to);
-  }
-
-  async remove(name: string) {
-    if (!this.mayRemove) throw new BucketError(this.where, "HTTP 403 AccessDenied");
-    if (this.files.delete(name)) this.removed.push(name);
-  }
-
-  async *list() {
-    for (const [name, { length }] of this.files) yield { name, bytes: length };
-  }
-
-  close() {
-    this.files.clear();
-  }
-}
 
 const large = (digest: string): string => `large/${digest}`;
 
@@ -91,7 +60,7 @@ async function read(
 }
 
 test("a file that is read while its space is freed stays", async (t) => {
-  const bucket = new MemoryBucket();
+  const bucket = new PlainBucket();
   let aheadMs = 0;
   const real = performance.now.bind(performance);
   t.mock.method(performance, "now", () => real() + aheadMs);
@@ -131,7 +100,7 @@ test("a file that is read while its space is freed stays", async (t) => {
 });
 
 test("a file that the disk lost is read from the bucket", async () => {
-  const bucket = new MemoryBucket();
+  const bucket = new PlainBucket();
   await withStore(bucket, async (store, directory) => {
     const blob = await keep(store);
     await until(() => store.cold?.report().isSettled === true, 20_000, "all is in the bucket");
@@ -142,7 +111,7 @@ test("a file that the disk lost is read from the bucket", async () => {
 });
 
 test("a bucket that refuses to remove files still gets new ones", async () => {
-  const bucket = new MemoryBucket();
+  const bucket = new PlainBucket();
   await withStore(bucket, async (store) => {
     const first = await keep(store);
     await until(() => bucket.files.size === 1, 20_000, "the first file is there");
@@ -158,7 +127,7 @@ test("a bucket that refuses to remove files still gets new ones", async () => {
 });
 
 test("a bucket at its quota gets rid of removed files before it takes new ones", async () => {
-  const bucket = new MemoryBucket();
+  const bucket = new PlainBucket();
   bucket.quota = 3_000_000;
   await withStore(bucket, async (store) => {
     const first = await keep(store);
@@ -183,7 +152,7 @@ test("a bucket at its quota gets rid of removed files before it takes new ones",
 });
 
 test("a file that was removed and stored again is kept after a power failure", async () => {
-  const bucket = new MemoryBucket();
+  const bucket = new PlainBucket();
   const home = await mkdtemp(join(tmpdir(), "smalti-again-"));
   const open = async (index: StateStore, at: string) =>
     openBlobStore(join(home, at), index, { bucket, cacheBytes: 1e9 });
@@ -212,7 +181,7 @@ test("a file that was removed and stored again is kept after a power failure", a
 });
 
 test("one missing object keeps no other file in the bucket", async () => {
-  const bucket = new MemoryBucket();
+  const bucket = new PlainBucket();
   await withStore(bucket, async (store) => {
     const blobs = [await keep(store), await keep(store), await keep(store)];
     const { cold } = store;

@@ -102,7 +102,7 @@ for (const { release, format, tail, text, hasRegisters } of [
           assert.equal(await migrateData(data), isBegun ? dataFormat : format);
           assert.equal(await readFile(join(data, "format"), "utf8"), `${dataFormat}\n`);
           assert.equal(await migrateData(data), dataFormat);
-          const isKept = !isBegun && format === dataFormat;
+          const isKept = !isBegun && format > 0;
           assert.equal((await readdir(join(data, "state"))).includes("data.mdb"), isKept);
         } finally {
           await rm(again, { recursive: true, force: true });

@@ -57,6 +57,16 @@ const stories: readonly Story[] = [
     ],
   },
   {
+    says: "versions of a file share their bytes, and then move to a bucket",
+    consensus: "dag",
+    steps: [
+      "a large file grows a little",
+      "move a host's content to a bucket",
+      "the bucket is away",
+      "a large file grows a little",
+    ],
+  },
+  {
     says: "a split right after the end of an epoch",
     consensus: "dag",
     steps: ["publish", "end the epoch", "split the network"],

@@ -75,6 +75,18 @@ export const operations = {
       world.model.files.set("large", files);
     },
   },
+  "a large file grows a little": {
+    weight: 3,
+    run: async (world, random) => {
+      let text = world.model.files.get("growing")?.get("f") ?? "".padEnd(270_000, "first ");
+      for (let version = 0; version < 2; version++) {
+        text += `${random.next()}`;
+        const files = new Map([["f", text]]);
+        await world.type("publish", await world.tree(files), "growing", ...publisherOf(world));
+        world.model.files.set("growing", files);
+      }
+    },
+  },
   "append from five callers": { weight: 6, run: (world, random) => appendWith(world, 5, random) },
   "append by another run": { weight: 4, run: (world, random) => appendWith(world, 1, random) },
   "set a register": {

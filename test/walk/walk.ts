@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { BroadcastReader } from "../../src/app/broadcast/index.ts";
 import type { MirrorClient } from "../../src/app/client/index.ts";
-import { Prng } from "../../src/core/base/index.ts";
+import { limits, Prng } from "../../src/core/base/index.ts";
 import { until } from "../support/until.ts";
 import { disturb } from "./accidents.ts";
 import { compareBucket } from "./buckets.ts";
@@ -15,6 +16,24 @@ const lies = ["corrupt", "stale", "withhold", "forget"] as const;
 /** Time within which everything acknowledged must be readable, milliseconds. */
 const readableMs = 10_000;
 
+async function wholeOf(
+  client: MirrorClient,
+  blob: Parameters<MirrorClient["large"]>[0],
+): Promise<Buffer> {
+  let bytes = Buffer.alloc(0);
+  await client.large(blob, {
+    offset: async () => bytes.length,
+    hash: async () => createHash("sha256").update(bytes),
+    write: async (piece) => {
+      bytes = Buffer.concat([bytes, piece]);
+    },
+    reset: async () => {
+      bytes = Buffer.alloc(0);
+    },
+  });
+  return bytes;
+}
+
 /** Reads all trees, and compares them with the model. */
 async function compareFiles({ model }: World, client: MirrorClient): Promise<void> {
   if (model.files.size === 0) return;
@@ -25,7 +44,9 @@ async function compareFiles({ model }: World, client: MirrorClient): Promise<voi
     for (const [path, text] of files) {
       const leaf = leaves.get(path);
       assert.ok(leaf?.kind === "file");
-      const bytes = await client.small(leaf.digest, `/${tree}/${path}`);
+      const bytes = await (leaf.size > limits.blobChunkBytes
+        ? wholeOf(client, leaf)
+        : client.small(leaf.digest, `/${tree}/${path}`));
       sameText(Buffer.from(bytes).toString(), text, `${tree}/${path}`);
     }
   }

@@ -19,7 +19,7 @@ export interface Overlap {
   readonly suffix: number;
 }
 
-/** Reads bytes `start` to `end` (exclusive) of a local blob. */
+/** Reads bytes `start` to `end` (exclusive) of a local blob. They are valid until the next call. */
 export type ReadLocal = (start: number, end: number) => Promise<Uint8Array>;
 
 const chunkBounds = { least: 4096, most: 16 * 1024 * 1024 };

@@ -180,9 +180,11 @@ export class Upload {
     });
     if (sums === undefined) return false;
     const handle = await open(this.#file(digest));
+    let room = Buffer.alloc(0);
     const read: ReadLocal = async (start, end) => {
-      const { buffer } = await handle.read(Buffer.alloc(end - start), 0, end - start, start);
-      return buffer;
+      if (room.length < end - start) room = Buffer.allocUnsafe(end - start);
+      const { bytesRead } = await handle.read(room, 0, end - start, start);
+      return room.subarray(0, bytesRead);
     };
     const { prefix, suffix } = await overlapOf(sums, { size, read }).finally(() => handle.close());
     if (prefix + suffix === 0) return false;

@@ -135,6 +135,8 @@ export const schema = v.strictObject({
       ),
       /** Bytes of the bucket's content that stay on the disk as well: the most recently used. */
       cache: v.optional(size, 10e9),
+      /** Whether a large file that changed a little shares the rest with its earlier version on the disk. */
+      recipes: v.optional(v.boolean(), true),
     }),
     {},
   ),

@@ -12,7 +12,7 @@ import { stallMs } from "../http/index.ts";
 import { blobsOf, outside } from "../node/index.ts";
 import { LargeContent } from "../replication/index.ts";
 import { decodeKept, Holdings, isKept, type Kept, walkTrees } from "../retention/index.ts";
-import { Archive, dataFormat, formatOf, type PinnedTrees } from "../store/index.ts";
+import { Archive, formatOf, type PinnedTrees } from "../store/index.ts";
 import { openLog } from "../telemetry/index.ts";
 
 /** Data that do not match the log. */
@@ -73,7 +73,7 @@ async function checked(
     readonly blobs: BlobStoreOptions;
   },
 ): Promise<FsckReport> {
-  if ((await formatOf(home.dataDirectory)) < dataFormat)
+  if ((await formatOf(home.dataDirectory)) === 0)
     throw new StorageError(
       "STORAGE_OLD_FORMAT",
       `${home.dataDirectory} is of an earlier release: start the host once, which migrates it, then stop it and check again`,

@@ -46,13 +46,6 @@ export interface AppendedRecord {
   readonly record: Digest | undefined;
 }
 
-/** A stored blob that shares its first and its last bytes with a new one. */
-export interface BlobBase {
-  readonly digest: Digest;
-  readonly prefix: number;
-  readonly suffix: number;
-}
-
 /** Asks a host to prove that it stores some content. */
 export interface PossessionQuestion {
   readonly nonce: Digest;

@@ -13,7 +13,6 @@ export type { EpochReport } from "./epoch-report.ts";
 export { eventsRoute } from "./events-route.ts";
 export type {
   AppendedRecord,
-  BlobBase,
   FilePlace,
   FollowedSoFar,
   GatewayHost,

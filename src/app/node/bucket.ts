@@ -22,13 +22,13 @@ export async function blobsOf(
   home: Home,
   nodeKey: PublicKey,
 ): Promise<BlobStoreOptions> {
-  const { s3, cache: cacheBytes } = blobs;
-  if (s3 === undefined) return {};
+  const { s3, cache: cacheBytes, recipes: hasRecipes } = blobs;
+  if (s3 === undefined) return { hasRecipes };
   const keys = (): Promise<S3Keys> => keysOf(home);
   // Reports missing keys at the start.
   await keys();
   const { prefix = `${nodeKey.slice(0, 16)}/` } = s3;
-  return { cacheBytes, bucket: openS3Bucket({ ...s3, prefix, keys }) };
+  return { hasRecipes, cacheBytes, bucket: openS3Bucket({ ...s3, prefix, keys }) };
 }
 
 /**

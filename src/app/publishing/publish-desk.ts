@@ -27,11 +27,10 @@ import {
   type UpdateRecord,
 } from "../../core/mirror/index.ts";
 import { groupsOf } from "../../core/split/index.ts";
-import { BlobError, type BlobStore, StorageError } from "../../io/ports/index.ts";
-import type { BlobBase } from "../gateway/index.ts";
+import { BlobError, type BlobStore, type Splice, StorageError } from "../../io/ports/index.ts";
 import { readAll, readBulk, ServerError } from "../http/index.ts";
 import { runInSlices, SharedRoom } from "../pace/index.ts";
-import { type ChangeLists, missingBlobs, spliceBlob } from "../replication/index.ts";
+import { type ChangeLists, missingBlobs, putSpliced } from "../replication/index.ts";
 import { makeRoom, type Open } from "./publish-room.ts";
 
 /** Change lists that are being received at once, in bytes: of one publisher, and of all. */
@@ -227,7 +226,7 @@ export class Desk {
       digest,
       offset,
       base,
-    }: { readonly digest: Digest; readonly offset: number; readonly base?: BlobBase },
+    }: { readonly digest: Digest; readonly offset: number; readonly base?: Splice },
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly complete: boolean }>> {
     const found = this.#find(id);
@@ -236,9 +235,12 @@ export class Desk {
     if (size === undefined) return fail("NOT_NAMED", "the update does not name this blob");
     if (base !== undefined && (this.#blobs.size(base.digest) ?? 0) < base.prefix + base.suffix)
       return fail("INCOMPLETE", "the base is not here, or shorter than prefix and suffix");
-    const whole = base === undefined ? content : spliceBlob(this.#blobs, base, content);
     const blob = { digest, size, offset, by: ownerOf(found.value) };
-    return refusing(async () => ok({ complete: await this.#blobs.putLarge(blob, whole) }));
+    const put = (): Promise<boolean> =>
+      base === undefined
+        ? this.#blobs.putLarge(blob, content)
+        : putSpliced(this.#blobs, { ...blob, splice: base }, content);
+    return refusing(async () => ok({ complete: await put() }));
   }
 
   async offset(id: Digest, digest: Digest): Promise<Result<number>> {

@@ -1,6 +1,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { type Digest, isDigest, limits } from "../../core/base/index.ts";
-import { answer, type BlobBase, bodyOf, refuseCode } from "../gateway/index.ts";
+import type { Splice } from "../../io/ports/index.ts";
+import { answer, bodyOf, refuseCode } from "../gateway/index.ts";
 import type { ApprovalDesk } from "./approval-desk.ts";
 import type { Desk } from "./publish-desk.ts";
 import type { WaitingDesk } from "./waiting.ts";
@@ -108,7 +109,7 @@ function baseOf({
   base,
   prefix,
   suffix,
-}: Record<string, string | undefined>): BlobBase | "bad" | undefined {
+}: Record<string, string | undefined>): Splice | "bad" | undefined {
   if (base === undefined) return undefined;
   const [first, last] = [Number(prefix), Number(suffix)];
   const isBytes = (count: number): boolean => Number.isSafeInteger(count) && count >= 0;

@@ -265,6 +265,7 @@ export class ContentFetcher {
     },
   ): Promise<void> {
     const { missing, bases, isWanted } = of;
+    const compared = new Map<Digest, Promise<void>>();
     await this.#swarm?.run(changes, {
       ...{ pieces, missing },
       isOver: () => this.isStopped || !isWanted(),
@@ -276,7 +277,21 @@ export class ContentFetcher {
         return isGood;
       },
       fetchPart: async (source, part) => {
-        const by = { base: bases.get(part.blob.digest), patienceMs: togetherPatienceMs };
+        const { digest, size } = part.blob;
+        const by = { base: bases.get(digest), patienceMs: togetherPatienceMs };
+        // Once for each blob: a small change is fetched and stored as such.
+        const blob = { digest, size, base: by.base };
+        const comparing =
+          compared.get(digest) ??
+          this.#large
+            .fetchIfClose(source, blob, by.patienceMs)
+            .catch((error) => this.#onFailure(source, error, 1));
+        compared.set(digest, comparing);
+        await comparing;
+        if (this.#blobs.size(digest) === size) {
+          missing.delete(digest);
+          return true;
+        }
         const bringing = this.arriving.bring(source, part, by);
         const bytes = await bringing.catch((error) => this.#onFailure(source, error, 1));
         if (bytes !== undefined) this.#onBytes(source, bytes);

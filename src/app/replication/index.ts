@@ -23,6 +23,6 @@ export { Signal } from "./signal.ts";
 export { newestOffer, SnapshotFetcher, type TransferProgress } from "./snapshot-fetcher.ts";
 export { SourceKeys } from "./source-keys.ts";
 export { SourceOpinions } from "./source-opinions.ts";
-export { spliceBlob } from "./splice-blob.ts";
+export { putSpliced } from "./splice-blob.ts";
 export { Tickets } from "./tickets.ts";
 export type { Before, Need } from "./wanted.ts";

@@ -1,10 +1,13 @@
 import { Readable } from "node:stream";
 import type { Digest } from "../../core/base/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
-import { askSums, overlapOf, steadily } from "../client/index.ts";
-import { ask, type Reach, readAll } from "../http/index.ts";
+import { askSums, overlapOf, type ReadLocal, steadily } from "../client/index.ts";
+import { ask, type Reach, ServerError } from "../http/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { spliceBlob } from "./splice-blob.ts";
+import { putSpliced } from "./splice-blob.ts";
+
+/** A change of more bytes is worth fetching from several sources at once. */
+const closeBytes = 4 * 1024 * 1024;
 
 /** A blob that is fetched alone, and a stored one that probably shares most of its bytes. */
 interface Large {
@@ -45,11 +48,26 @@ export class LargeContent {
   }
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
-  async fetch(source: string, blob: Large, patienceMs: number): Promise<void> {
-    const { digest } = blob;
+  fetch(source: string, blob: Large, patienceMs: number): Promise<void> {
+    return this.#alone(blob.digest, () => this.#load(source, blob, patienceMs));
+  }
+
+  /** Fetches a blob only if the source has all of it, and it differs little from its base. */
+  fetchIfClose(source: string, blob: Large, patienceMs: number): Promise<void> {
+    const { digest, base } = blob;
+    if (base === undefined) return Promise.resolve();
+    return this.#alone(digest, async () => {
+      const how = { base, patienceMs, changedMax: closeBytes };
+      await this.#fetchChanged(source, blob, how).catch((error: unknown) => {
+        if (!(error instanceof ServerError) || error.status !== 404) throw error;
+      });
+    });
+  }
+
+  async #alone(digest: Digest, load: () => Promise<void>): Promise<void> {
     await this.#coming.get(digest)?.catch(() => undefined);
     if (this.#blobs.has(digest) || this.#coming.has(digest)) return;
-    const coming = this.#load(source, blob, patienceMs).finally(() => this.#coming.delete(digest));
+    const coming = load().finally(() => this.#coming.delete(digest));
     this.#coming.set(digest, coming);
     await coming;
   }
@@ -79,23 +97,26 @@ export class LargeContent {
   async #fetchChanged(
     source: string,
     { digest, size }: { readonly digest: Digest; readonly size: number },
-    { base, patienceMs }: { readonly base: Digest; readonly patienceMs: number },
+    {
+      base,
+      patienceMs,
+      changedMax = size - 1,
+    }: { readonly base: Digest; readonly patienceMs: number; readonly changedMax?: number },
   ): Promise<boolean> {
     const asked = { patienceMs, signal: this.#signal, reach: this.#reach };
     const [sums, baseSize] = [await askSums(source, digest, asked), this.#blobs.size(base)];
     if (sums?.size !== size || baseSize === undefined) return false;
-    const read = (start: number, end: number): Promise<Uint8Array> =>
-      readAll(this.#blobs.stream(base, start, end), end - start, base);
+    const read = intoOneRoom(this.#blobs, base);
     const { prefix, suffix } = await overlapOf(sums, { size: baseSize, read });
-    if (prefix + suffix === 0) return false;
+    if (prefix + suffix === 0 || size - prefix - suffix > changedMax) return false;
     const end = size - suffix;
     const middle =
       end > prefix
         ? (await this.#bytesFrom(source, { digest, size }, { start: prefix, end, patienceMs })).body
         : Readable.from([]);
     try {
-      const whole = spliceBlob(this.#blobs, { digest: base, prefix, suffix }, steadily(middle));
-      await this.#blobs.putLarge({ digest, size, offset: 0 }, whole);
+      const splice = { digest: base, prefix, suffix };
+      await putSpliced(this.#blobs, { digest, size, offset: 0, splice }, steadily(middle));
       this.#onBytes(source, end - prefix);
       return true;
     } catch (error) {
@@ -126,4 +147,18 @@ export class LargeContent {
     });
     return { body, from: statusCode === 206 ? start : 0 };
   }
+}
+
+/** Reads ranges of a blob, each into the memory of the one before. */
+function intoOneRoom(blobs: BlobStore, digest: Digest): ReadLocal {
+  let room = Buffer.alloc(0);
+  return async (start, end) => {
+    if (room.length < end - start) room = Buffer.allocUnsafe(end - start);
+    let length = 0;
+    for await (const piece of blobs.lend(digest, { start, end, isAhead: false })) {
+      room.set(piece, length);
+      length += piece.length;
+    }
+    return room.subarray(0, length);
+  };
 }

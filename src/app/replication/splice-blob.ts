@@ -1,16 +1,23 @@
-import type { Digest } from "../../core/base/index.ts";
-import type { BlobStore } from "../../io/ports/index.ts";
+import type { BlobStore, PartialBlob, Splice } from "../../io/ports/index.ts";
 
-/**
- * Yields `content` between the first and the last bytes of a stored blob. Its pieces are lent (see `BlobStore.lend`).
- */
-export async function* spliceBlob(
+/** Stores a blob that has `middle` between the first and the last bytes of a stored one. See `BlobStore.putLarge`. */
+export async function putSpliced(
   blobs: BlobStore,
-  base: { readonly digest: Digest; readonly prefix: number; readonly suffix: number },
-  content: AsyncIterable<Uint8Array>,
+  { splice, ...blob }: PartialBlob & { readonly splice: Splice },
+  middle: AsyncIterable<Uint8Array>,
+): Promise<boolean> {
+  const isStored = blob.offset === 0 ? await blobs.putRecipe?.(blob, splice, middle) : undefined;
+  return isStored ?? blobs.putLarge(blob, spliced(blobs, splice, middle));
+}
+
+/** The pieces are lent (see `BlobStore.lend`). */
+async function* spliced(
+  blobs: BlobStore,
+  { digest, prefix, suffix }: Splice,
+  middle: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {
-  const size = blobs.size(base.digest) ?? 0;
-  if (base.prefix > 0) yield* blobs.lend(base.digest, { start: 0, end: base.prefix });
-  yield* content;
-  if (base.suffix > 0) yield* blobs.lend(base.digest, { start: size - base.suffix, end: size });
+  const size = blobs.size(digest) ?? 0;
+  if (prefix > 0) yield* blobs.lend(digest, { start: 0, end: prefix });
+  yield* middle;
+  if (suffix > 0) yield* blobs.lend(digest, { start: size - suffix, end: size });
 }

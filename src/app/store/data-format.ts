@@ -11,7 +11,7 @@ import { storageErrorOf } from "./open-store.ts";
  * Version of the files in a data directory, as this program writes them. `docs/reference/formats.md` says what each
  * version changed. Whoever raises it adds a step to {@link steps}.
  */
-export const dataFormat = 1;
+export const dataFormat = 2;
 
 /** File with the version of the directory. */
 const markName = "format";
@@ -23,6 +23,8 @@ const steps: readonly ((directory: string) => Promise<void>)[] = [
     const state = join(directory, "state");
     for (const name of await readdir(state)) await rm(join(state, name), { recursive: true });
   },
+  // Blobs may be recipes from now on. What is there stays as it is.
+  async () => undefined,
 ];
 
 /**

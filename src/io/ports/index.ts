@@ -118,6 +118,13 @@ export interface PartialBlob {
   readonly by?: string;
 }
 
+/** A stored blob with whose first `prefix` and last `suffix` bytes another one begins and ends. */
+export interface Splice {
+  readonly digest: Digest;
+  readonly prefix: number;
+  readonly suffix: number;
+}
+
 /** Blobs by SHA-256. Their bytes are verified before they are stored, and again before they are handed out. */
 export interface BlobStore {
   /** The files that are also in a bucket, if the host has one. */
@@ -138,6 +145,15 @@ export interface BlobStore {
    * durable and stores the blob. Returns whether the blob is complete now.
    */
   putLarge(blob: PartialBlob, content: AsyncIterable<Uint8Array>): Promise<boolean>;
+  /**
+   * Like {@link putLarge} for a blob of which only the `middle` is new, but does not write the rest again. It cannot be
+   * resumed. Returns `undefined`, and leaves `middle` unread, if the store prefers a whole file.
+   */
+  putRecipe?(
+    blob: Omit<PartialBlob, "offset">,
+    splice: Splice,
+    middle: AsyncIterable<Uint8Array>,
+  ): Promise<boolean | undefined>;
   /**
    * Writes one part of a large blob. Parts may come in any order. Once all are there, {@link putLarge} with the size as
    * `offset` verifies and stores the blob.

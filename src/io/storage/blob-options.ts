@@ -4,6 +4,8 @@ import type { Bucket } from "../ports/index.ts";
 export interface BlobStoreOptions {
   /** Size of a pack file, in bytes. */
   readonly segmentBytes?: number;
+  /** False: no blob is stored as a recipe, and those that were get files of their own as the store opens. */
+  readonly hasRecipes?: boolean;
   /** Remote storage for all finished files. */
   readonly bucket?: Bucket | undefined;
   /** Bytes of these files that stay on the disk as a cache. Those that were used last stay. */

@@ -7,6 +7,7 @@ import {
   type BlobStore,
   type PartialBlob,
   type Position,
+  type Splice,
   type StateStore,
   StorageError,
 } from "../ports/index.ts";
@@ -23,7 +24,8 @@ import {
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
 import { FinishedBlobs, packedUntil } from "./finished-blobs.ts";
-import { type LargeBlobs, largeName, openLargeBlobs, roomsInTurn } from "./large-blobs.ts";
+import { type IndexEntry, type LargeBlobs, openLargeBlobs } from "./large-blobs.ts";
+import { largeName, roomsInTurn } from "./large-files.ts";
 import { packedRecords } from "./packed-records.ts";
 import { RecentBlobs } from "./recent-blobs.ts";
 import { type FileRecordLog, openRecordLog } from "./record-log.ts";
@@ -42,7 +44,7 @@ const sealedParts = 16;
 export async function openBlobStore(
   directory: string,
   index: StateStore,
-  { segmentBytes, bucket, ...kept }: BlobStoreOptions = {},
+  { segmentBytes, bucket, hasRecipes = true, ...kept }: BlobStoreOptions = {},
 ): Promise<FileBlobStore> {
   if (bucket === undefined) refuseWithoutBucket(index);
   const cold = bucket && new ColdFiles(directory, { cacheBytes: 0, ...kept, index, bucket });
@@ -66,9 +68,12 @@ export async function openBlobStore(
     recordsOf: packedRecords,
     ...(segmentBytes === undefined ? {} : { segmentBytes }),
   });
-  const store = new FileBlobStore({ state: index, packs, large, cold });
+  const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
   await store.reindex(durable);
   await store.forgetPartials();
+  if (!hasRecipes)
+    for (const [digest, isRecipe] of await large.files.all())
+      if (isRecipe) await store.writeOut(digest);
   cold?.start(new FinishedBlobs({ store, packs, index }));
   return store;
 }
@@ -80,6 +85,7 @@ export class FileBlobStore implements BlobStore {
   readonly #packs: FileRecordLog;
   readonly #large: LargeBlobs;
   readonly #recent = new RecentBlobs();
+  readonly #hasRecipes: boolean;
   /** Segment of the last small blob. */
   #writtenTo = 0;
   /** The files that are also in the bucket; `undefined` without a bucket. */
@@ -90,7 +96,10 @@ export class FileBlobStore implements BlobStore {
     readonly packs: FileRecordLog;
     readonly large: LargeBlobs;
     readonly cold: ColdFiles | undefined;
+    readonly hasRecipes: boolean;
   }) {
+    // A bucket takes whole files.
+    this.#hasRecipes = on.hasRecipes && on.cold === undefined;
     this.#state = on.state;
     this.#index = new BlobIndex(on.state);
     this.#packs = on.packs;
@@ -105,15 +114,25 @@ export class FileBlobStore implements BlobStore {
       if (type === packedType)
         found.push([sha256(bytes), { kind: "packed", position, size: bytes.length }]);
     // A previous process may have ended after it renamed a file, and before the name was durable.
-    await this.#large.syncNames();
-    for (const digest of await this.#large.all()) {
-      if (this.#index.isKnown(digest)) continue;
-      // It was removed, and a previous process ended before all its files were. Or it was stored again since.
-      const isLeaving = new ColdIndex(this.#state).isLeaving(largeName(digest));
-      if (isLeaving && !(await this.#large.isWhole(digest))) await this.#large.remove(digest);
-      else found.push([digest, { kind: "large", size: await this.#large.size(digest) }]);
+    await this.#large.files.syncNames();
+    for (const [digest, isRecipe] of await this.#large.files.all()) {
+      const size = await this.#unindexed(digest, isRecipe);
+      if (size !== undefined) found.push([digest, { kind: "large", size }]);
     }
     if (found.length > 0) this.#index.set(found, this.#mark());
+  }
+
+  /** Returns the size of a large blob that the index should name, but does not. Removes files that are of no use. */
+  async #unindexed(digest: Digest, isRecipe: boolean): Promise<number | undefined> {
+    const isKnown = this.#index.isKnown(digest);
+    // An earlier release forgets recipes, which it cannot read.
+    if (isKnown && (!isRecipe || this.has(digest))) return undefined;
+    // It was removed, and a previous process ended before all its files were. Or it was stored again since.
+    const isDoubtful = isKnown || new ColdIndex(this.#state).isLeaving(largeName(digest));
+    const isSound = !isDoubtful || (await this.#large.files.isWhole(digest));
+    const size = isSound ? await this.#large.files.size(digest) : undefined;
+    if (size === undefined) await this.#large.remove(digest);
+    return size;
   }
 
   #mark(): [string, Uint8Array] {
@@ -155,12 +174,35 @@ export class FileBlobStore implements BlobStore {
   }
 
   async putLarge(blob: PartialBlob, content: AsyncIterable<Uint8Array>): Promise<boolean> {
-    const { digest, size } = blob;
-    if (this.has(digest)) return true;
-    return this.#large.put(blob, content, {
+    return this.has(blob.digest) || this.#large.put(blob, content, this.#entryOf(blob));
+  }
+
+  async putRecipe(
+    blob: Omit<PartialBlob, "offset">,
+    splice: Splice,
+    middle: AsyncIterable<Uint8Array>,
+  ): Promise<boolean | undefined> {
+    if (this.has(blob.digest)) return true;
+    if (!this.#hasRecipes || this.#index.get(splice.digest)?.kind !== "large") return undefined;
+    return this.#large.putRecipe({ ...blob, splice }, middle, this.#entryOf(blob));
+  }
+
+  #entryOf({ digest, size }: Pick<PartialBlob, "digest" | "size">): IndexEntry {
+    return {
       isKept: () => this.has(digest),
       kept: () => this.#index.set([[digest, { kind: "large", size }]]),
-    });
+    };
+  }
+
+  /** Gives a blob that is stored as a recipe a file of its own. A damaged one is forgotten. */
+  async writeOut(digest: Digest): Promise<void> {
+    const size = this.size(digest);
+    if (size === undefined) return;
+    await this.#large
+      .writeOut({ digest, size }, () => !this.has(digest))
+      .catch((error: unknown) => {
+        if (!(this.#damaged(digest, error) instanceof BlobError)) throw error;
+      });
   }
 
   putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void> {
@@ -181,7 +223,7 @@ export class FileBlobStore implements BlobStore {
     const place = this.#index.get(digest);
     if (place?.kind !== "large") return undefined;
     try {
-      return await this.#large.sums(digest, place.size);
+      return await this.#large.files.sums(digest, place.size);
     } catch (error) {
       throw this.#damaged(digest, error);
     }
@@ -245,7 +287,7 @@ export class FileBlobStore implements BlobStore {
     try {
       if (place.kind === "packed")
         yield (await this.#readPacked(digest, place)).subarray(range.start, range.end);
-      else yield* this.#large.stream({ digest, size: place.size }, range, roomFor);
+      else yield* this.#large.files.stream({ digest, size: place.size }, range, roomFor);
     } catch (error) {
       throw this.#damaged(digest, error);
     }

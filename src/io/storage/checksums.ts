@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { constants } from "node:fs";
-import { type FileHandle, open } from "node:fs/promises";
+import { open, rename } from "node:fs/promises";
 import { crc32 } from "node:zlib";
 import { type Digest, limits } from "../../core/base/index.ts";
 import { BlobError } from "../ports/index.ts";
@@ -10,6 +10,17 @@ const chunk = limits.blobChunkBytes;
 export const stretchBytes: number = 4 * chunk;
 /** Length of a checksum, in bytes. */
 export const checksumBytes = 4;
+
+/** The content of a large blob, open for reading. */
+export interface BlobFile {
+  read(
+    room: Buffer,
+    offset: number,
+    length: number,
+    position: number,
+  ): Promise<{ readonly bytesRead: number }>;
+  close(): Promise<void>;
+}
 
 /** Computes the digest of a blob and the checksums of its chunks while its bytes pass. */
 export class Sums {
@@ -53,7 +64,7 @@ export class Sums {
 }
 
 /** Reads the first `length` bytes of a file into new {@link Sums}. */
-export async function sumsOfPrefix(handle: FileHandle, length: number): Promise<Sums> {
+export async function sumsOfPrefix(handle: BlobFile, length: number): Promise<Sums> {
   const sums = new Sums();
   const room = Buffer.allocUnsafe(Math.min(stretchBytes, length));
   for (let at = 0; at < length; at += stretchBytes) {
@@ -72,15 +83,16 @@ export function areRight(bytes: Buffer, checksums: Buffer, first: number): boole
   return true;
 }
 
-/** Writes the checksum file of a large blob durably, apart from its name. */
+/** Writes the checksum file of a large blob durably, apart from its name. An earlier one may be in use meanwhile. */
 export async function writeOutboard(path: string, sums: Sums): Promise<void> {
-  const handle = await open(path, "w", 0o600);
+  const handle = await open(`${path}.new`, "w", 0o600);
   try {
     await handle.writeFile(sums.outboard());
     await handle.sync();
   } finally {
     await handle.close();
   }
+  await rename(`${path}.new`, path);
 }
 
 /** Reads the checksum file of a large blob of `size` bytes. Throws BLOB_CORRUPT. */

@@ -412,7 +412,8 @@ export class ColdFiles {
 
   async #hollow(name: string, size: number): Promise<void> {
     const found = await stat(this.#path(name)).catch(() => undefined);
-    if (found === undefined || found.blocks === 0) return;
+    // A file with a second name is the base of a recipe that is not written out yet.
+    if (found === undefined || found.blocks === 0 || found.nlink > 1) return;
     // Bytes may leave the disk only once the entry that says where they are is durable.
     await this.#index.flushed();
     // Meanwhile, the file may have been used, or replaced by one that is not in the bucket.

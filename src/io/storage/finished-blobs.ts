@@ -3,21 +3,23 @@ import { BlobError, type BlobStore, type StateStore } from "../ports/index.ts";
 import { BlobIndex } from "./blob-index.ts";
 import { packName } from "./blob-places.ts";
 import type { FinishedFiles } from "./cold-files.ts";
-import { largeName } from "./large-blobs.ts";
+import { largeName } from "./large-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 
 /** Key of the end of the packs, as of the last indexed small blob. */
 export const packedUntil = "packed";
 
+type Store = BlobStore & { writeOut(digest: Digest): Promise<void> };
+
 /** The immutable files of a blob store: full packs, and large blobs. */
 export class FinishedBlobs implements FinishedFiles {
-  readonly #store: BlobStore;
+  readonly #store: Store;
   readonly #packs: FileRecordLog;
   readonly #state: StateStore;
   readonly #index: BlobIndex;
 
   constructor(of: {
-    readonly store: BlobStore;
+    readonly store: Store;
     readonly packs: FileRecordLog;
     readonly index: StateStore;
   }) {
@@ -39,10 +41,11 @@ export class FinishedBlobs implements FinishedFiles {
       if (kind === "large") yield largeName(digest);
   }
 
-  /** Verifies a large blob. Packs need no check, since each record has a checksum. */
+  /** Verifies a large blob, and writes it out if it is a recipe. Packs need no check, since each record has a checksum. */
   async isSound(name: string): Promise<boolean> {
     const digest = name.slice(largeName("" as Digest).length);
     if (!isDigest(digest)) return true;
+    await this.#store.writeOut(digest);
     try {
       const range = { start: 0, end: this.#store.size(digest) ?? 0, isAhead: false };
       for await (const _ of this.#store.lend(digest, range));
