@@ -5,7 +5,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ask, askBytes, drop, ServerError } from "../../src/app/http/index.ts";
+import { ask, askBytes, drop, lent, ServerError } from "../../src/app/http/index.ts";
 
 const patienceMs = 500;
 
@@ -32,6 +32,27 @@ describe("one HTTP exchange", () => {
     server.closeAllConnections();
     server.close();
     await once(server, "close");
+  });
+
+  test("a stream may send each piece from the same memory, and a lent piece is freed", async () => {
+    const sent = randomBytes(24 << 20);
+    const pieces: Uint8Array[] = [];
+    answer = async (request, response) => {
+      const copies: Buffer[] = [];
+      for await (const piece of lent(request)) {
+        copies.push(Buffer.from(piece));
+        pieces.push(piece);
+      }
+      response.end(String(Buffer.concat(copies).equals(sent)));
+    };
+    async function* fromOneRoom(): AsyncGenerator<Uint8Array> {
+      const room = Buffer.alloc(8 << 20);
+      for (let at = 0; at < sent.length; at += room.length)
+        yield room.fill(sent.subarray(at, at + room.length));
+    }
+    const { body } = await ask(url(), { method: "PUT", body: fromOneRoom() });
+    assert.equal(await collected(body), "true");
+    assert.ok(pieces.reduce((sum, { length }) => sum + length, 0) < sent.length / 2);
   });
 
   test("bytes, texts and streams arrive whole, and connections are reused", async () => {

@@ -1,6 +1,5 @@
-import { closeSync, createReadStream, openSync, readSync } from "node:fs";
+import { closeSync, openSync, readSync } from "node:fs";
 import { open } from "node:fs/promises";
-import { Readable } from "node:stream";
 import { type Digest, InvariantError, isDigest, limits } from "../../core/base/index.ts";
 import type { SignedUpdate } from "../../core/mirror/index.ts";
 import {
@@ -203,19 +202,11 @@ export class Upload {
   async #sendPart(
     url: string,
     digest: Digest,
-    { start, end }: { readonly start: number; readonly end: number },
+    range: { readonly start: number; readonly end: number },
     report: (bytes: number) => void,
   ): Promise<void> {
-    const body =
-      end > start
-        ? createReadStream(this.#file(digest), {
-            start,
-            end: end - 1,
-            highWaterMark: limits.blobChunkBytes,
-          })
-        : Readable.from([]);
+    const body = piecesOf(this.#file(digest), range, report);
     const headers = { "content-type": "application/vnd.smalti.stream" };
-    body.on("data", (piece: Buffer) => report(piece.length));
     const { body: answer } = await ask(url, {
       method: "PUT",
       body,
@@ -223,6 +214,27 @@ export class Upload {
       patienceMs: settleMs,
     });
     drop(answer);
+  }
+}
+
+/** Reads a range of a file, each piece into the memory of the one before. Reports the bytes that were taken. */
+async function* piecesOf(
+  path: string,
+  { start, end }: { readonly start: number; readonly end: number },
+  report: (bytes: number) => void,
+): AsyncGenerator<Uint8Array> {
+  const room = Buffer.allocUnsafe(Math.min(end - start, 4 * limits.blobChunkBytes));
+  const file = await open(path);
+  try {
+    for (let at = start; at < end; ) {
+      const { bytesRead } = await file.read(room, 0, Math.min(room.length, end - at), at);
+      if (bytesRead === 0) return;
+      yield room.subarray(0, bytesRead);
+      report(bytesRead);
+      at += bytesRead;
+    }
+  } finally {
+    await file.close();
   }
 }
 

@@ -1,6 +1,5 @@
 import { type ClientRequest, type IncomingMessage, request as plain } from "node:http";
 import type { Agent as SecureAgent } from "node:https";
-import { pipeline } from "node:stream/promises";
 import { CodedError } from "../../core/base/index.ts";
 import { hostOf, isPrivateAddress, outsideOnly } from "./inside.ts";
 import { loginFor } from "./logins.ts";
@@ -133,8 +132,23 @@ function answerTo(asked: ClientRequest, { body, patienceMs }: Question): Promise
       resolve({ statusCode: answer.statusCode ?? 0, headers: answer.headers, body: answer });
     });
     if (!isStream(body)) asked.end(body);
-    else pipeline(body, asked).catch(reject);
+    else send(body, asked).catch((error: Error) => void asked.destroy(error));
   });
+}
+
+/** Sends a body. Asks for the next piece only when the kernel has the last one, so that it may be in the same memory. */
+async function send(body: AsyncIterable<Uint8Array>, asked: ClientRequest): Promise<void> {
+  let wake: () => void = () => undefined;
+  asked.once("close", () => wake());
+  for await (const piece of body) {
+    if (asked.destroyed) return;
+    await new Promise<void>((done) => {
+      wake = done;
+      asked.write(piece, () => done());
+    });
+    if (asked.destroyed) return;
+  }
+  asked.end();
 }
 
 /**

@@ -2,6 +2,7 @@ export { askMany, type Choice, InOrder } from "./ask-many.ts";
 export { Avoided } from "./avoided.ts";
 export { drop } from "./exchange.ts";
 export { hostOf, isPrivateAddress, outsideOnly } from "./inside.ts";
+export { free, lent } from "./lent.ts";
 export { keepLoginOf, loginFor } from "./logins.ts";
 export {
   type Ask,

@@ -2,6 +2,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { type Digest, isDigest, limits } from "../../core/base/index.ts";
 import type { Splice } from "../../io/ports/index.ts";
 import { answer, bodyOf, refuseCode } from "../gateway/index.ts";
+import { lent } from "../http/index.ts";
 import type { ApprovalDesk } from "./approval-desk.ts";
 import type { Desk } from "./publish-desk.ts";
 import type { WaitingDesk } from "./waiting.ts";
@@ -100,7 +101,7 @@ function contentRoutes(server: FastifyInstance, on: (handle: DeskHandler) => Han
           "base must be a digest, prefix and suffix numbers of bytes",
         );
       const blob = { digest, offset, ...(base === undefined ? {} : { base }) };
-      return answer(reply, await desk.putLarge(id, blob, request.raw));
+      return answer(reply, await desk.putLarge(id, blob, lent(request.raw)));
     }),
   );
 }

@@ -4,7 +4,7 @@ import { type Digest, equalBytes, limits } from "../../core/base/index.ts";
 import { chunksDigest } from "../../core/mirror/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
 import { ChunkSums, transferMs } from "../client/index.ts";
-import { askBytes, askPieces, type Reach } from "../http/index.ts";
+import { askBytes, askPieces, free, type Reach } from "../http/index.ts";
 import type { Part, Parted } from "./pieces.ts";
 
 const chunk = limits.blobChunkBytes;
@@ -172,6 +172,7 @@ export class ArrivingBlobs {
     if (bytes !== to - from || !arriving.isRight(from, ...pieces))
       throw new BlobError("BLOB_CORRUPT", digest, `${source} sent wrong chunks of blob ${digest}`);
     await this.#blobs.putPart({ digest, by, offset: from }, pieces);
+    for (const piece of pieces) free(piece);
     arriving.arrived(from, bytes);
     return bytes;
   }

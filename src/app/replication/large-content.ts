@@ -1,8 +1,9 @@
+import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import type { Digest } from "../../core/base/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
 import { askSums, overlapOf, type ReadLocal, steadily } from "../client/index.ts";
-import { ask, type Reach, ServerError } from "../http/index.ts";
+import { ask, lent, type Reach, ServerError } from "../http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { putSpliced } from "./splice-blob.ts";
 
@@ -84,7 +85,7 @@ export class LargeContent {
     const part = { start: offset, end: size, patienceMs };
     const { body, from } = await this.#bytesFrom(source, blob, part);
     await this.#blobs
-      .putLarge({ digest, size, offset: from }, steadily(body))
+      .putLarge({ digest, size, offset: from }, steadily(lent(body)))
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
   }
@@ -136,7 +137,7 @@ export class LargeContent {
     source: string,
     { digest, size }: { readonly digest: Digest; readonly size: number },
     { start, end, patienceMs }: Part,
-  ): Promise<{ readonly body: Readable; readonly from: number }> {
+  ): Promise<{ readonly body: IncomingMessage; readonly from: number }> {
     const isPart = (start > 0 && start < size) || end < size;
     const headers: Record<string, string> = isPart ? { range: `bytes=${start}-${end - 1}` } : {};
     const { body, statusCode } = await ask(`${source}/.smalti/blob/sha256/${digest}`, {

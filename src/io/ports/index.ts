@@ -142,7 +142,8 @@ export interface BlobStore {
   partialSize(digest: Digest, by?: string): Promise<number>;
   /**
    * Writes `content` to a large blob from `offset` on. Once all `size` bytes are there, it verifies them, makes them
-   * durable and stores the blob. Returns whether the blob is complete now.
+   * durable and stores the blob. Returns whether the blob is complete now. It needs a piece only until it asks for the
+   * next one.
    */
   putLarge(blob: PartialBlob, content: AsyncIterable<Uint8Array>): Promise<boolean>;
   /**

@@ -14,12 +14,13 @@ export async function writeAll(
   content: AsyncIterable<Uint8Array>,
 ): Promise<number> {
   const { digest, size, offset } = into.blob;
+  const room = Buffer.allocUnsafe(Math.max(0, Math.min(stretchBytes, size - offset)));
   let [at, waiting] = [offset, 0];
-  let pieces: Uint8Array[] = [];
   const flush = async (): Promise<void> => {
-    const [parts, length] = [pieces, waiting];
-    [pieces, waiting] = [[], 0];
-    await writeWhole(handle, parts, at - length);
+    const stretch = room.subarray(0, waiting);
+    waiting = 0;
+    into.sums.update(stretch);
+    await writeWhole(handle, [stretch], at - stretch.length);
   };
   try {
     for await (const piece of apart(content)) {
@@ -27,10 +28,12 @@ export async function writeAll(
         const why = `the source sent more than the ${size} bytes of blob ${digest}`;
         throw new BlobError("BLOB_CORRUPT", digest, why);
       }
-      into.sums.update(piece);
-      pieces.push(piece);
-      [at, waiting] = [at + piece.length, waiting + piece.length];
-      if (waiting >= stretchBytes) await flush();
+      for (let done = 0; done < piece.length; ) {
+        const some = piece.subarray(done, done + room.length - waiting);
+        room.set(some, waiting);
+        [at, waiting, done] = [at + some.length, waiting + some.length, done + some.length];
+        if (waiting === room.length) await flush();
+      }
     }
   } finally {
     // After a failure too, the received bytes are written: the next attempt continues there.
