@@ -14,6 +14,7 @@ import { benchServe } from "./serve.ts";
 import { benchSigning } from "./signing.ts";
 import { benchStart, benchTrees } from "./state.ts";
 import { benchTail } from "./tail.ts";
+import { benchUplink } from "./uplink.ts";
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -49,6 +50,12 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
         ? { files: 200, large: 2, largeBytes: MiB }
         : { files: 10_000, large: 8, largeBytes: 128 * MiB },
     ),
+  uplink: () =>
+    benchUplink({
+      files: isSmall ? 3 : 16,
+      fileBytes: (isSmall ? 4 : 32) * MiB,
+      bytesPerMs: 62_500,
+    }),
   serve: () =>
     benchServe(
       isSmall
@@ -84,6 +91,7 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
 const usual = [
   "broadcast",
   "mirror",
+  "uplink",
   "serve",
   "light",
   "trees",

@@ -17,6 +17,7 @@ const slow = [
   "growth",
   "broadcast",
   "mirror",
+  "uplink",
   "boundaries",
   "light",
   "trees",

@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { once } from "node:events";
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { createServer, request } from "node:http";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -75,6 +78,47 @@ describe("large files that changed in part", () => {
       t.diagnostic(`${name}: ${bytes.join(", ")} bytes fetched`);
       for (const sum of bytes) assert.ok(sum < fetchedMax, `${name}: a host fetched ${sum} bytes`);
     }
+    const recipe = `${sha256(await readFile(file()))}.recipe`;
+    for (const { host } of hosts)
+      assert.ok(
+        (await readdir(join(host.home, "data", "blobs", "large"))).includes(recipe),
+        host.name,
+      );
+  });
+
+  test("other writers fetch a file while the upload of further ones goes on", async () => {
+    const source = join(net.directory, "several");
+    await mkdir(source);
+    for (const name of "abc") await writeFile(join(source, name), randomBytes(5_000_000));
+    const [first, ...others] = net.writers.map(({ http }) => http);
+    const before = await Promise.all(net.writers.map(fetched));
+    const haveFetched = async (): Promise<boolean> =>
+      (await Promise.all(net.writers.map(fetched))).every(
+        (sum, i) => i === 0 || sum >= (before[i] ?? 0) + 5_000_000,
+      );
+    let [files, isEarly] = [0, false];
+    // It holds the last file back until the others have one.
+    const gate = createServer(async (asked, answer) => {
+      const { method, headers, url = "" } = asked;
+      if (method === "PUT" && url.includes("/blobs/") && ++files === 3)
+        isEarly = await until(haveFetched, 20_000, "a file is everywhere").then(
+          () => true,
+          () => false,
+        );
+      const onward = request(`${first}${url}`, { method, headers }, (said) =>
+        said.pipe(answer.writeHead(said.statusCode ?? 502, said.headers)),
+      );
+      asked.pipe(onward);
+    });
+    await once(gate.listen(0, "127.0.0.1"), "listening");
+    try {
+      const through = `http://127.0.0.1:${(gate.address() as AddressInfo).port}`;
+      await net.agree(await publisher.publish(source, "several", [through, ...others]), 30_000);
+      assert.ok(isEarly);
+    } finally {
+      gate.closeAllConnections();
+      gate.close();
+    }
   });
 
   test("a delta with a wrong base, prefix or suffix is refused; a whole upload works", async () => {
@@ -116,6 +160,17 @@ describe("large files that changed in part", () => {
       const response = await put(query, body);
       assert.ok(response.status >= 400, query);
       assert.equal(((await response.json()) as { code: string }).code, code, query);
+    }
+    for (const [blob, from, code] of [
+      [old, "w1", "NOT_NAMED"],
+      [digest, "w0", "BAD_REQUEST"],
+      [digest, encodeURIComponent(net.readers[0]?.http ?? ""), "BAD_REQUEST"],
+      [digest, "w1", undefined],
+    ]) {
+      const response = await fetch(`${at}/${update.id}/blobs/${blob}/fetch?from=${from}`, {
+        method: "POST",
+      });
+      assert.equal(((await response.json()) as { code?: string }).code, code, from);
     }
     assert.equal((await put("offset=0", bytes)).status, 200);
     assert.equal((await fetch(`${at}/${update.id}/submit`, { method: "POST" })).status, 200);

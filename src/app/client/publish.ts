@@ -114,7 +114,7 @@ export async function publishChanges(options: {
   });
   const writers = await answeringFirst(options.writers);
   const published = await throughAny(trust, writers, async (writer) => {
-    await upload.to(writer);
+    await upload.to(writer, writers);
     const { id } = update;
     if (source !== undefined) {
       const { witnessPatienceMs: patienceMs = 30_000, onWitnessed: onSeen } = options;

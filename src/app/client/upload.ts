@@ -12,6 +12,7 @@ import {
   ServerError,
   writeBulkHead,
 } from "../http/index.ts";
+import { EarlyFetches } from "./early-fetches.ts";
 import { askSums, overlapOf, type ReadLocal } from "./overlap.ts";
 import { twoAtOnce } from "./two-at-once.ts";
 
@@ -25,8 +26,17 @@ export interface PublishProgress {
 
 /** Maximum size of a request with small files, including their headers. */
 const bulkBytes = 8 * 1024 * 1024;
+/** A longer change list is sent to one writer only. */
+const sentAgainBytesMax = 1024 * 1024;
 /** Milliseconds that a writer may take to make content durable, or to get an update ordered. */
 export const settleMs = 120_000;
+
+/** A writer that receives an upload, and the URL of the update there. */
+interface Target {
+  readonly writer: string;
+  readonly url: string;
+  readonly early: EarlyFetches;
+}
 
 /** Uploads one signed update and its content to a writer. A second writer gets all that it lacks. */
 export class Upload {
@@ -53,26 +63,46 @@ export class Upload {
     this.#onProgress = options.onProgress ?? (() => undefined);
   }
 
-  async to(writer: string): Promise<void> {
+  /** Returns the URL of the update at a writer, and the writer's name. `undefined` if it is ordered already. */
+  async #open(
+    writer: string,
+    how: { readonly signal?: AbortSignal } = {},
+  ): Promise<{ readonly url: string; readonly name: unknown } | undefined> {
     const base = `${writer}/.smalti/v1/updates`;
     const binary = { "content-type": "application/octet-stream" };
-    const { state } = await askFields(base, {
+    const { state, writer: name } = await askFields(base, {
+      ...how,
       method: "POST",
       body: this.#update.wire,
       headers: binary,
     });
-    if (state === "ordered") return;
+    if (state === "ordered") return undefined;
     const url = `${base}/${this.#update.id}`;
     const stream = { "content-type": "application/vnd.smalti.stream" };
     if (state === "needs-changes") {
       await askFields(`${url}/changes`, {
+        ...how,
         method: "PUT",
         body: this.#changes,
         headers: stream,
         patienceMs: settleMs,
       });
     }
-    await this.#sendMissing(url, writer);
+    return { url, name };
+  }
+
+  /** Uploads to `writer`. The others among `all` fetch large files from it meanwhile. */
+  async to(writer: string, all: readonly string[] = []): Promise<void> {
+    const opened = await this.#open(writer);
+    if (opened === undefined) return;
+    const { url, name } = opened;
+    const isWorthIt = typeof name === "string" && this.#changes.length <= sentAgainBytesMax;
+    const early = new EarlyFetches({
+      from: String(name),
+      others: isWorthIt ? all.filter((other) => other !== writer) : [],
+      open: async (other, signal) => (await this.#open(other, { signal }))?.url,
+    });
+    await this.#sendMissing({ url, writer, early }).finally(() => early.stop());
     await askFields(`${url}/submit`, { method: "POST" });
     this.#onProgress({
       phase: "order",
@@ -83,7 +113,8 @@ export class Upload {
   }
 
   /** Sends what the writer lacks, each content once. Gives up if the writer asks for anything else. */
-  async #sendMissing(url: string, writer: string): Promise<void> {
+  async #sendMissing(target: Target): Promise<void> {
+    const { url, writer } = target;
     const unsent = new Set(this.#files.keys());
     for (;;) {
       const answer = await askFields(`${url}/missing`);
@@ -98,14 +129,13 @@ export class Upload {
           "INCOMPLETE",
           "the writer asks for content that it has received, or that is not in the update",
         );
-      await this.#send(url, missing, writer);
+      await this.#send(target, missing);
     }
   }
 
   async #send(
-    url: string,
+    { url, writer, early }: Target,
     missing: readonly { digest: Digest; size: number }[],
-    writer: string,
   ): Promise<void> {
     const totalBytes = this.doneBytes + missing.reduce((sum, { size }) => sum + size, 0);
     const report = (bytes: number): void => {
@@ -123,7 +153,13 @@ export class Upload {
       report(batch.reduce((sum, { size }) => sum + size, 0));
     });
     const large = missing.filter(({ size }) => size > limits.packedBlobBytesMax);
-    await twoAtOnce(large, (blob) => this.#sendLarge(url, blob, report));
+    let begun = 0;
+    await twoAtOnce(large, async (blob) => {
+      begun++;
+      await this.#sendLarge(url, blob, report);
+      // Others find the difference to an older version only by the ordered update, which follows the last files anyway.
+      if (!this.#bases.has(blob.digest) && begun < large.length) early.received(blob);
+    });
   }
 
   #file(digest: Digest): string {

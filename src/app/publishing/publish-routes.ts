@@ -33,7 +33,10 @@ export function publishRoutes(
   server.post(
     base,
     records,
-    on(async (at, request, reply) => answer(reply, await at.desk.open(bodyOf(request)))),
+    on(async ({ desk }, request, reply) => {
+      const opened = await desk.open(bodyOf(request));
+      return opened.ok ? reply.send({ ...opened.value, writer: desk.name }) : answer(reply, opened);
+    }),
   );
   server.post(
     "/.smalti/v1/policy",
@@ -84,6 +87,13 @@ function contentRoutes(server: FastifyInstance, on: (handle: DeskHandler) => Han
     on(async ({ desk, id, digest }, _, reply) => {
       const offset = await desk.offset(id, digest);
       return offset.ok ? reply.send({ offset: offset.value }) : answer(reply, offset);
+    }),
+  );
+  server.post(
+    `${base}/:id/blobs/:digest/fetch`,
+    on(async ({ desk, id, digest }, request, reply) => {
+      const from = String((request.query as { from?: unknown }).from);
+      return answer(reply, await desk.fetch(id, { digest, from }));
     }),
   );
   server.put(

@@ -203,6 +203,20 @@ export class ContentFetcher {
     await this.#persist([...wanted], {});
   }
 
+  /** Asks one source once for a blob. */
+  async from(
+    source: string,
+    { digest, size }: { readonly digest: Digest; readonly size: number },
+  ): Promise<void> {
+    if (this.#blobs.has(digest)) return;
+    const missing = new Map([[digest, size]]);
+    await this.#fetchFrom(source, { missing, bases: noBases, patienceMs: stallMs }).catch(
+      (error: unknown) => {
+        if (!(error instanceof WrongSizeError)) throw error;
+      },
+    );
+  }
+
   /** Fetches a missing blob that a client requested. */
   async one(digest: Digest, size: number, isWanted: () => boolean): Promise<void> {
     await this.#persist([[digest, size]], { isWanted });
