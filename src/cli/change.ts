@@ -190,7 +190,7 @@ async function order(signed: SignedChange, { trust, options }: Submission): Prom
     throw refusalIn(error, trust.network.faults.f + 1) ?? error;
   });
   const others = servers.filter((server) => server !== first.server);
-  const submitAgain = inTurn(others, submitTo);
+  const submitAgain = inTurn([...others, first.server], submitTo);
   // One that lags behind knows of no outcome, so all are asked.
   let asked = 0;
   for (const startedMs = Date.now(); Date.now() < startedMs + patienceMs; await sleep(pauseMs)) {

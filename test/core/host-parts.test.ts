@@ -265,6 +265,13 @@ describe("cosigning (dag.md §13)", () => {
     assert.deepEqual(alone.renew(9_000_999), []);
     assert.equal(lease(alone.renew(9_001_000)), 9);
     assert.equal(lease(waiting().renew(5000)), 9, "the own clock was set back");
+    const busy = waiting();
+    const effects = Array.from({ length: 70 }, (_, i) => {
+      busy.onDue(due(6 + i), 9_000_000);
+      busy.onCosignature(Author(1), by(1, 6 + i, { timeS: 9000 }));
+      return busy.onCosignature(Author(2), by(2, 6 + i, { timeS: 9 }));
+    });
+    assert.ok(types(effects.flat()).includes("certified"), "many checkpoints within the wait");
   });
 
   test("a host cosigns one root per size, and never a smaller size", () => {

@@ -152,6 +152,28 @@ describe("a large blob that differs little from a stored one", () => {
     assert.ok(await isRead(second));
   });
 
+  test("gets its checksums back at a start", async () => {
+    const second = await insert(first, 600_000);
+    await flipByte(fileOf(second, ".chunks"), 1, 1);
+    await assert.rejects(store.read(digestOf(second)), { code: "BLOB_CORRUPT" });
+    await reopen();
+    assert.ok(await isRead(second));
+    await rm(fileOf(second, ".chunks"));
+    await reopen({}, true);
+    assert.ok(await isRead(second));
+  });
+
+  test("is read to its end although it is written out, and its base freed, meanwhile", async () => {
+    const second = await insert(first, 600_000);
+    const pieces: Uint8Array[] = [];
+    for await (const piece of store.stream(digestOf(second), 0, second.length)) {
+      pieces.push(piece);
+      await store.writeOut(digestOf(second));
+      await truncate(fileOf(first));
+    }
+    assert.ok(pieces.length > 1 && second.equals(Buffer.concat(pieces)));
+  });
+
   test("leaves nothing if the host died between its two files", async () => {
     const before = await names();
     await writeFile(fileOf(Buffer.from("other"), ".base"), "base");

@@ -203,10 +203,13 @@ export class ChangeDesk {
   async #submit(kind: number, wire: Uint8Array): Promise<void> {
     const { network, role } = this.#parts;
     const endMs = performance.now() + stampsMs;
-    for (let i = 0; i < stamps && performance.now() < endMs; i++) {
+    // The next epoch takes over only what was submitted before it.
+    const mayWait = (): boolean =>
+      performance.now() < endMs && role.state.membership.endingMs === undefined;
+    for (let i = 0; i < stamps && mayWait(); i++) {
       const { index } = role.state.commit;
       role.order(messageKinds.timeUp, encodeTimeUp(network.epoch));
-      while (role.state.commit.index === index && performance.now() < endMs) await sleep(25);
+      while (role.state.commit.index === index && mayWait()) await sleep(25);
     }
     role.order(kind, wire);
   }

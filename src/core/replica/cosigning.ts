@@ -271,7 +271,10 @@ export class Cosigning {
     const isRenewal = due.size === this.#certifiedSize;
     if (isRenewal && 1000 * (leaseS - (this.#last?.leaseS ?? 0)) < this.#leaseEveryMs / 2)
       return [];
-    if (!isRenewal && collected.patientUntilMs !== undefined && this.#isDatedBack(times)) return [];
+    // Under load, one that waits would be evicted.
+    const mayWait =
+      collected.patientUntilMs !== undefined && this.#open.size < limits.cosignaturesPendingMax / 2;
+    if (!isRenewal && mayWait && this.#isDatedBack(times)) return [];
     this.#settle(collected, leaseS);
     const ordered = [...cosignatures]
       .sort(([a], [b]) => a - b)

@@ -128,7 +128,10 @@ export class FileBlobStore implements BlobStore {
     // An earlier release forgets recipes, which it cannot read.
     if (isKnown && (!isRecipe || this.has(digest))) return undefined;
     // It was removed, and a previous process ended before all its files were. Or it was stored again since.
-    const isDoubtful = isKnown || new ColdIndex(this.#state).isLeaving(largeName(digest));
+    const isDoubtful =
+      isKnown ||
+      new ColdIndex(this.#state).isLeaving(largeName(digest)) ||
+      (isRecipe && !(await this.#large.files.hasChecksums(digest)));
     const isSound = !isDoubtful || (await this.#large.files.isWhole(digest));
     const size = isSound ? await this.#large.files.size(digest) : undefined;
     if (size === undefined) await this.#large.remove(digest);

@@ -322,17 +322,24 @@ export class ColdFiles {
     for await (const name of files.names())
       if (this.#index.sizeOf(name) === undefined) this.#waiting++;
     const names = files.names()[Symbol.asyncIterator]();
+    let failure: unknown;
+    const failed = (error: unknown): void => {
+      failure ??= error;
+    };
     const next = async (): Promise<void> => {
       for (let one = await names.next(); !one.done; one = await names.next()) {
         if (this.#stop.signal.aborted) return;
         if (this.#index.sizeOf(one.value) !== undefined) continue;
-        if (await files.isSound(one.value)) await this.#copy(one.value);
+        // A recipe may find no room until other files have made some.
+        const isSound = await files.isSound(one.value).catch(failed);
+        if (isSound === true) await this.#copy(one.value);
         this.#waiting = Math.max(0, this.#waiting - 1);
         await this.#giveRoom();
       }
     };
     const all = await Promise.allSettled(Array.from({ length: atOnce }, next));
     for (const one of all) if (one.status === "rejected") throw one.reason;
+    if (failure !== undefined) throw failure;
   }
 
   async #copy(name: string): Promise<void> {

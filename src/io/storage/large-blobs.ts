@@ -1,9 +1,9 @@
 import { constants } from "node:fs";
-import { type FileHandle, mkdir, open, readdir, rename, rm, stat } from "node:fs/promises";
+import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { type Digest, isDigest } from "../../core/base/index.ts";
 import { writeWhole } from "../files/index.ts";
-import { BlobError, type PartialBlob, type Splice } from "../ports/index.ts";
+import { BlobError, type PartialBlob, type Splice, StorageError } from "../ports/index.ts";
 import { type Sums, sumsOfPrefix, writeOutboard } from "./checksums.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
@@ -11,6 +11,8 @@ import { LargeFiles, largeName, unlessLoss } from "./large-files.ts";
 import { apart, writeAll, writeErrorOf } from "./receiving.ts";
 import { Uploads } from "./uploads.ts";
 
+/** Room on the disk that writing out a recipe leaves to the log and the state, bytes. */
+const spareBytes = 256 * 1024 * 1024;
 /** Time after which an untouched partial file is abandoned, milliseconds. */
 const partialKeptMs = 7 * 86_400_000;
 
@@ -168,9 +170,18 @@ export class LargeBlobs {
     const recipe = await this.files.recipe(blob.digest);
     if (recipe === undefined) return;
     await recipe.close();
+    const { bavail, bsize } = await statfs(this.#directory);
+    if (bavail * bsize < blob.size + spareBytes)
+      throw new StorageError(
+        "STORAGE_WRITE_FAILED",
+        `${this.#directory} has no room for the ${blob.size} bytes of blob ${blob.digest}, which is stored as a recipe; free some`,
+      );
     const content = this.files.stream(blob, { start: 0, end: blob.size });
     const index = { isKept: isRemoved, kept: () => undefined };
-    await this.put({ ...blob, offset: 0, by: "recipe" }, content, index);
+    const whole = { ...blob, offset: 0, by: "recipe" };
+    await this.put(whole, content, index).finally(() =>
+      rm(this.#partialPath(whole), { force: true }),
+    );
   }
 
   /** See `BlobStore.putPart`. */

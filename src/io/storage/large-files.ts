@@ -52,7 +52,7 @@ export class LargeFiles {
     return found;
   }
 
-  /** Whether the files have the content of their name. */
+  /** Whether the files have the content of their name. If so, it writes the checksums again. */
   async isWhole(digest: Digest): Promise<boolean> {
     const size = await this.size(digest);
     if (size === undefined) return false;
@@ -60,7 +60,13 @@ export class LargeFiles {
     const sums = await sumsOfPrefix(file, size)
       .catch(unlessLoss)
       .finally(() => file.close());
-    return sums?.digest() === digest;
+    if (sums?.digest() !== digest) return false;
+    await writeOutboard(this.outboardPath(digest), sums);
+    return true;
+  }
+
+  hasChecksums(digest: Digest): Promise<boolean> {
+    return stat(this.outboardPath(digest)).then(Boolean, unlessLoss).then(Boolean);
   }
 
   syncNames(): Promise<void> {
@@ -92,16 +98,6 @@ export class LargeFiles {
     // Or its recipe was written out just now.
     await this.#cold?.dig(largeName(digest));
     return whole();
-  }
-
-  /** Reads a range with `isRight`. If it is wrong, restores it from the bucket and reads it again. */
-  async #isRead(
-    digest: Digest,
-    [start, end]: readonly [number, number],
-    isRight: () => Promise<boolean>,
-  ): Promise<boolean> {
-    if (await isRight()) return true;
-    return (await this.#cold?.bring(largeName(digest), { start, end })) === true && isRight();
   }
 
   /** Reads the checksum file of a blob. If the disk lost it, computes it again from the copy in the bucket. */
@@ -153,21 +149,35 @@ export class LargeFiles {
     const path = this.path(digest);
     const stretch = asked === 0 ? stretchBytes : Math.max(chunk, asked - (asked % chunk));
     const checksums = await this.#outboard(digest, size);
-    const handle = await this.open(digest);
+    let file = await this.open(digest);
+    const isRightAgain = async (
+      [from, to]: readonly [number, number],
+      isRight: () => Promise<boolean>,
+    ): Promise<boolean> => {
+      // A recipe may have been written out meanwhile, and its base freed.
+      if (file instanceof RecipeFile) {
+        const stale = file;
+        file = await this.open(digest);
+        await stale.close();
+        if (await isRight()) return true;
+      }
+      const range = { start: from, end: to };
+      return (await this.#cold?.bring(largeName(digest), range)) === true && isRight();
+    };
     try {
       for (let at = start - (start % chunk); at < end; at += stretch) {
         const wanted = Math.min(stretch, size - at, Math.ceil((end - at) / chunk) * chunk);
         const buffer = roomFor(wanted);
         const isRight = async (): Promise<boolean> => {
-          const { bytesRead } = await handle.read(buffer, 0, wanted, at);
+          const { bytesRead } = await file.read(buffer, 0, wanted, at);
           return bytesRead === wanted && areRight(buffer, checksums, at / chunk);
         };
-        if (!(await this.#isRead(digest, [at, at + wanted], isRight)))
+        if (!(await isRight()) && !(await isRightAgain([at, at + wanted], isRight)))
           throw new BlobError("BLOB_CORRUPT", digest, `${path} is damaged near byte ${at}`);
         yield buffer.subarray(Math.max(0, start - at), Math.min(wanted, end - at));
       }
     } finally {
-      await handle.close();
+      await file.close();
     }
   }
 }
