@@ -121,6 +121,10 @@ function unitFiles(directory) {
 const near = [
   [/joint|signings|secret\/(numbers|frost)/, ["frost", "joint-key"]],
   [/embargo|core\/secret/, ["embargo", "dealing"]],
+  [
+    /storage\/(recipe|draft-recipe|large-|receiving|cold-files)/,
+    ["recipes", "blob-store", "cold-files"],
+  ],
   [/\/registers?\//, ["register-server", "register-attacks", "register-desk", "registers"]],
   [/store\/(state-transfer|rewind|fraction)/, ["state-transfer", "refounding", "epochs"]],
   [

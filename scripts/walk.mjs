@@ -38,43 +38,46 @@ async function* onThisMachine() {
 /** Seeds that a process of a campaign takes. What Node keeps of ended networks goes with the process. */
 const perProcess = 20;
 
-/** One process for each processor, with every so many seeds. */
-async function* inSimulatedTime() {
-  if (minutes === 0) return yield* seedsFrom(first, count);
-  const atOnce = perProcess * availableParallelism();
-  for (let from = first; ; from += atOnce) yield* seedsFrom(from, atOnce);
-}
+let next = first;
 
-function seedsFrom(from, seeds) {
-  const most = Math.min(seeds, availableParallelism());
-  const share = (i) => ({
-    ...{ steps, first: from + i, every: most },
-    count: Math.ceil((seeds - i) / most),
-  });
-  return walks(
-    Array.from({ length: most }, (_, i) => [
-      "--shorten",
-      ...Object.entries(share(i)).map(([name, value]) => `--${name}=${value}`),
-    ]),
-  );
+/** Takes seeds in one process after another, until none are left. Each processor has such a lane. */
+async function* lane() {
+  const last = minutes > 0 ? Number.POSITIVE_INFINITY : first + count;
+  while (next < last) {
+    const share = Math.min(perProcess, Math.ceil((last - next) / (2 * availableParallelism())));
+    const args = ["--shorten", `--steps=${steps}`, `--first=${next}`, `--count=${share}`];
+    next += share;
+    yield* walks([args]);
+  }
 }
 
 const startedMs = performance.now();
-const total = { held: 0, failed: 0, simulatedMs: 0 };
+const total = { held: 0, simulatedMs: 0 };
+/** A walk counts as failed before it is shortened, since the time may be up meanwhile. */
+const failed = new Set();
 const end = () => {
   const tookMin = (performance.now() - startedMs) / 60_000;
   const hours = (total.simulatedMs / 3_600_000).toFixed(2);
   console.log(
-    `${total.held} walks held, ${total.failed} failed: ${hours} simulated hours in ${tookMin.toFixed(1)} minutes`,
+    `${total.held} walks held, ${failed.size} failed: ${hours} simulated hours in ${tookMin.toFixed(1)} minutes`,
   );
-  process.exit(total.failed === 0 ? 0 : 1);
+  process.exit(failed.size === 0 ? 0 : 1);
 };
 if (minutes > 0) setTimeout(end, minutes * 60_000);
-for await (const one of values.real ? onThisMachine() : inSimulatedTime()) {
-  if (one.report === undefined) total.held++;
-  else total.failed++;
-  total.simulatedMs += one.simulatedMs ?? 0;
-  if (one.report !== undefined || minutes === 0)
-    console.log(one.report ?? `${one.says}: all ${steps} steps hold`);
+async function follow(outcomes) {
+  for await (const one of outcomes) {
+    if (one.report === undefined) total.held++;
+    else failed.add(one.says);
+    total.simulatedMs += one.simulatedMs ?? 0;
+    if (one.isShortening)
+      console.log(`${one.report}; looking for fewer steps. Repeat: ${one.repeat}`);
+    else if (one.report !== undefined || minutes === 0)
+      console.log(one.report ?? `${one.says}: all ${steps} steps hold`);
+    else if (total.held % 50 === 0) console.log(`${total.held} walks held so far`);
+  }
 }
+const lanes = values.real
+  ? [onThisMachine()]
+  : Array.from({ length: availableParallelism() }, lane);
+await Promise.all(lanes.map(follow));
 end();

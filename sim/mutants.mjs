@@ -515,16 +515,34 @@ export const mutants = [
     says: "a large blob is kept unverified",
   },
   {
-    file: "io/storage/large-blobs.js",
+    file: "io/storage/large-files.js",
     find: "bytesRead === wanted && areRight(buffer, checksums, at / chunk)",
     put: "bytesRead === wanted",
     says: "chunks are handed out unchecked",
   },
   {
-    file: "io/storage/large-blobs.js",
+    file: "io/storage/receiving.js",
     find: "await flush();\n    }\n    return at;",
     put: "}\n    return at;",
     says: "the end of what came is not written",
+  },
+  {
+    file: "io/storage/cold-files.js",
+    find: " || found.nlink > 1",
+    put: "",
+    says: "recipes: the base is freed before the recipe is written out",
+  },
+  {
+    file: "io/storage/large-files.js",
+    find: "if (file instanceof RecipeFile) {",
+    put: "if (false) {",
+    says: "recipes: a read that outlasts the base counts as damage",
+  },
+  {
+    file: "io/storage/recipe.js",
+    find: "baseAt + at - first",
+    put: "baseAt",
+    says: "recipes: a part of a range begins where the range does",
   },
   {
     file: "app/client/overlap.js",
@@ -728,7 +746,7 @@ export const mutants = [
     says: "what the disk changed is given to other hosts",
   },
   {
-    file: "io/storage/large-blobs.js",
+    file: "io/storage/large-files.js",
     find: "turn = (turn + 1) % count;",
     put: "turn = 0;",
     says: "a lent piece is written over while it is used",

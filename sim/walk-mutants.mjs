@@ -95,8 +95,8 @@ export const walkMutants = [
   },
   {
     file: "app/committee/change-desk.js",
-    find: "if (Date.now() - tsMs > idleMs)",
-    put: "if (false)",
+    find: "i < stamps && mayWait()",
+    put: "false",
     says: "a change of an idle network has the time of its last commit",
     by: "walk",
   },

@@ -4,7 +4,7 @@
 import "./install.ts";
 import { parseArgs } from "node:util";
 import { past } from "../walk/past.ts";
-import { report, type Walk, walkOf } from "../walk/walk.ts";
+import { report, type Walk, type WalkFailure, walkOf } from "../walk/walk.ts";
 import type { Outcome } from "../walk/walks.ts";
 import { eventsSoFar, trueMs } from "./events.ts";
 import { simulated } from "./ground.ts";
@@ -31,16 +31,20 @@ function* chosen(): Generator<Walk> {
 }
 
 for (const walk of chosen()) {
-  const said = await report(walk, { ground: simulated, isShortened: values.shorten });
-  const outcome: Outcome = {
-    says: walk.says,
-    repeat: values.past
-      ? "npm run build && node dist/test/machine/main.js --past"
-      : `npm run walk -- --seed ${walk.setting.seed} --steps ${values.steps}`,
-    report: said,
-    simulatedMs: trueMs(),
-    events: eventsSoFar(),
+  const tell = (said: string | undefined, isShortening = false): void => {
+    const outcome: Outcome = {
+      says: walk.says,
+      repeat: values.past
+        ? "npm run build && node dist/test/machine/main.js --past"
+        : `npm run walk -- --seed ${walk.setting.seed} --steps ${values.steps}`,
+      ...{ report: said, isShortening },
+      simulatedMs: trueMs(),
+      events: eventsSoFar(),
+    };
+    process.stdout.write(`${JSON.stringify(outcome)}\n`);
   };
-  process.stdout.write(`${JSON.stringify(outcome)}\n`);
+  const onShortening = ({ at }: WalkFailure): void =>
+    tell(`${walk.says}: step ${at + 1} fails`, true);
+  tell(await report(walk, { ground: simulated, ...(values.shorten ? { onShortening } : {}) }));
 }
 process.exit(0);

@@ -227,13 +227,18 @@ export function walkOf(seed: number, steps: number): Walk {
   return { says: `seed ${seed}`, setting, steps: drawn };
 }
 
-/** Walks. Returns a report of the failure, if it is to be shortened with the fewest commands that show it. */
+/** Walks. Returns a report of the failure; with `onShortening`, by the fewest commands that show it. */
 export async function report(
   walk: Walk,
-  { ground, isShortened = false }: { readonly ground: Ground; readonly isShortened?: boolean },
+  {
+    ground,
+    onShortening,
+  }: { readonly ground: Ground; readonly onShortening?: (first: WalkFailure) => void },
 ): Promise<string | undefined> {
   const first = await take(walk.steps, walk.setting, ground);
   if (first === undefined) return undefined;
+  const isShortened = onShortening !== undefined;
+  onShortening?.(first);
   const { steps, failure } = isShortened
     ? await shorten(walk, first, ground)
     : { steps: walk.steps, failure: first };

@@ -13,6 +13,8 @@ export interface Outcome {
   /** The command that takes this walk again. */
   readonly repeat: string;
   readonly report?: string | undefined;
+  /** The walk failed, and another outcome with fewer steps follows. That takes many minutes. */
+  readonly isShortening?: boolean;
   readonly simulatedMs: number;
   readonly events: number;
 }
