@@ -41,8 +41,7 @@ test("an update submitted while the epoch ends is refused, not reported as order
       return digest === content ? 7 : bytes.length;
     },
   } as unknown as BlobStore;
-  const fetcher = { from: () => assert.fail() };
-  const parts = { network, blobs, writer, fetcher, name: "w0", lists: new ChangeLists(blobs) };
+  const parts = { network, blobs, writer, lists: new ChangeLists(blobs) };
   const desk = new Desk(verifier, () => parts);
   const opened = await desk.open(update.wire);
   assert.ok(opened.ok && opened.value.state === "open");

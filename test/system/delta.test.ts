@@ -8,6 +8,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { sha256 } from "../../src/core/crypto/index.ts";
+import { signFetchOrder } from "../../src/core/mirror/index.ts";
+import { loadKeyFile } from "../../src/io/files/index.ts";
 import { type HostProcess, type Net, startNet, until } from "../support/net.ts";
 import { type Publisher, publisherOf } from "../support/publisher.ts";
 
@@ -121,6 +123,32 @@ describe("large files that changed in part", () => {
     }
   });
 
+  test("a writer fetches early only what a publisher signed for another writer", async () => {
+    const { key, trust } = publisher;
+    const [digest, size] = [sha256(Buffer.from("absent")), 5_000_000];
+    const { publicKey } = key.signer;
+    const good = { group: trust.network.group, publisher: publicKey, tree: "t", update: digest };
+    const said = async (bend: object, signer = key.signer): Promise<unknown> => {
+      const body = Buffer.from(
+        signFetchOrder({ ...good, digest, size, from: "w1", ...bend }, signer),
+      );
+      const headers = { "content-type": "application/octet-stream" };
+      const url = `${net.writers[0]?.http}/.smalti/v1/fetches`;
+      const answer = await (await fetch(url, { method: "POST", headers, body })).json();
+      return (answer as { code?: string }).code ?? answer;
+    };
+    const { signer: stranger } = await loadKeyFile(
+      join(hosts[0]?.host.home ?? "", "config", "keys", "node.json"),
+      "node",
+    );
+    assert.deepEqual(await said({}), { complete: false });
+    assert.equal(await said({}, stranger), "BAD_SIGNATURE");
+    assert.equal(await said({ publisher: stranger.publicKey }, stranger), "NOT_PERMITTED");
+    assert.equal(await said({ group: digest }), "NOT_PERMITTED");
+    for (const from of ["w0", "r0", net.readers[0]?.http])
+      assert.equal(await said({ from }), "BAD_REQUEST");
+  });
+
   test("a delta with a wrong base, prefix or suffix is refused; a whole upload works", async () => {
     const old = sha256(await readFile(file()));
     const bytes = randomBytes(500_000);
@@ -160,17 +188,6 @@ describe("large files that changed in part", () => {
       const response = await put(query, body);
       assert.ok(response.status >= 400, query);
       assert.equal(((await response.json()) as { code: string }).code, code, query);
-    }
-    for (const [blob, from, code] of [
-      [old, "w1", "NOT_NAMED"],
-      [digest, "w0", "BAD_REQUEST"],
-      [digest, encodeURIComponent(net.readers[0]?.http ?? ""), "BAD_REQUEST"],
-      [digest, "w1", undefined],
-    ]) {
-      const response = await fetch(`${at}/${update.id}/blobs/${blob}/fetch?from=${from}`, {
-        method: "POST",
-      });
-      assert.equal(((await response.json()) as { code?: string }).code, code, from);
     }
     assert.equal((await put("offset=0", bytes)).status, 200);
     assert.equal((await fetch(`${at}/${update.id}/submit`, { method: "POST" })).status, 200);

@@ -1,4 +1,7 @@
-import type { Digest } from "../../core/base/index.ts";
+import { setMaxListeners } from "node:events";
+import { type Digest, limits } from "../../core/base/index.ts";
+import type { Signer } from "../../core/crypto/index.ts";
+import { type SignedUpdate, signFetchOrder } from "../../core/mirror/index.ts";
 import { askFields } from "../http/index.ts";
 
 /** Smaller files are fetched quickly enough after the order, bytes. */
@@ -11,39 +14,36 @@ const patienceMs = 600_000;
  * whatever they lack, they fetch once the update is ordered. So a writer that fails is not asked again.
  */
 export class EarlyFetches {
-  readonly #open: (writer: string, signal: AbortSignal) => Promise<string | undefined>;
-  readonly #others: readonly string[];
-  readonly #from: string;
+  readonly #update: SignedUpdate;
+  readonly #signer: Signer;
   readonly #stop = new AbortController();
-  /** Writer → its last request. It resolves to the URL of the update there, or to `undefined` after a failure. */
-  readonly #lanes = new Map<string, Promise<string | undefined>>();
+  /** Writer → whether it has fetched everything so far. */
+  readonly #lanes: Map<string, Promise<boolean>>;
 
-  /** `from` is the name of the receiving writer. `open` opens the update at another one, and returns its URL there. */
-  constructor(of: {
-    readonly from: string;
-    readonly others: readonly string[];
-    readonly open: (writer: string, signal: AbortSignal) => Promise<string | undefined>;
-  }) {
-    this.#from = of.from;
-    this.#others = of.others;
-    this.#open = of.open;
+  constructor(update: SignedUpdate, signer: Signer, others: readonly string[]) {
+    this.#update = update;
+    this.#signer = signer;
+    this.#lanes = new Map(others.map((writer) => [writer, Promise.resolve(true)]));
+    setMaxListeners(0, this.#stop.signal);
   }
 
-  /** Reports a file that the receiving writer has whole. Each other writer fetches one at a time. */
-  received({ digest, size }: { readonly digest: Digest; readonly size: number }): void {
-    if (size < earlyBytesLeast) return;
-    const { signal } = this.#stop;
-    const fetched = async (url: string | undefined): Promise<string | undefined> => {
-      if (url === undefined) return undefined;
-      const asked = `${url}/blobs/${digest}/fetch?from=${encodeURIComponent(this.#from)}`;
-      await askFields(asked, { method: "POST", patienceMs, signal });
-      return url;
-    };
-    for (const writer of this.#others) {
-      const before = this.#lanes.get(writer) ?? this.#open(writer, signal);
+  /** Reports a file that the writer named `from` has whole. Each other writer fetches one at a time. */
+  received(
+    from: string,
+    { digest, size }: { readonly digest: Digest; readonly size: number },
+  ): void {
+    if (size < earlyBytesLeast || from.length > limits.nameBytesMax) return;
+    const { id: update, record } = this.#update;
+    const body = signFetchOrder({ ...record, update, digest, size, from }, this.#signer);
+    const headers = { "content-type": "application/octet-stream" };
+    const how = { method: "POST", headers, body, patienceMs, signal: this.#stop.signal } as const;
+    for (const [writer, before] of this.#lanes) {
+      const fetches = async (): Promise<boolean> =>
+        (await before) &&
+        (await askFields(`${writer}/.smalti/v1/fetches`, how))["complete"] === true;
       this.#lanes.set(
         writer,
-        before.then(fetched).catch(() => undefined),
+        fetches().catch(() => false),
       );
     }
   }

@@ -13,6 +13,7 @@ import {
 import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../core/proof/index.ts";
 import { askFields, askMany, InOrder, rowsOf, ServerError } from "../http/index.ts";
 import { answeringFirst, askAny, refusalOfMost } from "./any-server.ts";
+import { EarlyFetches } from "./early-fetches.ts";
 import { verifyAcrossEpochs } from "./epoch-trust.ts";
 import { findChanged } from "./find-changed.ts";
 import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
@@ -114,7 +115,9 @@ export async function publishChanges(options: {
   });
   const writers = await answeringFirst(options.writers);
   const published = await throughAny(trust, writers, async (writer) => {
-    await upload.to(writer, writers);
+    const others = writers.filter((other) => other !== writer);
+    const early = new EarlyFetches(update, signer, others);
+    await upload.to(writer, early).finally(() => early.stop());
     const { id } = update;
     if (source !== undefined) {
       const { witnessPatienceMs: patienceMs = 30_000, onWitnessed: onSeen } = options;

@@ -12,7 +12,7 @@ import {
   ServerError,
   writeBulkHead,
 } from "../http/index.ts";
-import { EarlyFetches } from "./early-fetches.ts";
+import type { EarlyFetches } from "./early-fetches.ts";
 import { askSums, overlapOf, type ReadLocal } from "./overlap.ts";
 import { twoAtOnce } from "./two-at-once.ts";
 
@@ -26,8 +26,6 @@ export interface PublishProgress {
 
 /** Maximum size of a request with small files, including their headers. */
 const bulkBytes = 8 * 1024 * 1024;
-/** A longer change list is sent to one writer only. */
-const sentAgainBytesMax = 1024 * 1024;
 /** Milliseconds that a writer may take to make content durable, or to get an update ordered. */
 export const settleMs = 120_000;
 
@@ -35,7 +33,7 @@ export const settleMs = 120_000;
 interface Target {
   readonly writer: string;
   readonly url: string;
-  readonly early: EarlyFetches;
+  readonly onLarge: (blob: { readonly digest: Digest; readonly size: number }) => void;
 }
 
 /** Uploads one signed update and its content to a writer. A second writer gets all that it lacks. */
@@ -63,46 +61,31 @@ export class Upload {
     this.#onProgress = options.onProgress ?? (() => undefined);
   }
 
-  /** Returns the URL of the update at a writer, and the writer's name. `undefined` if it is ordered already. */
-  async #open(
-    writer: string,
-    how: { readonly signal?: AbortSignal } = {},
-  ): Promise<{ readonly url: string; readonly name: unknown } | undefined> {
+  /** `early` hears of large files that the writer has while the upload goes on. */
+  async to(writer: string, early?: Pick<EarlyFetches, "received">): Promise<void> {
     const base = `${writer}/.smalti/v1/updates`;
     const binary = { "content-type": "application/octet-stream" };
     const { state, writer: name } = await askFields(base, {
-      ...how,
       method: "POST",
       body: this.#update.wire,
       headers: binary,
     });
-    if (state === "ordered") return undefined;
+    if (state === "ordered") return;
     const url = `${base}/${this.#update.id}`;
     const stream = { "content-type": "application/vnd.smalti.stream" };
     if (state === "needs-changes") {
       await askFields(`${url}/changes`, {
-        ...how,
         method: "PUT",
         body: this.#changes,
         headers: stream,
         patienceMs: settleMs,
       });
     }
-    return { url, name };
-  }
-
-  /** Uploads to `writer`. The others among `all` fetch large files from it meanwhile. */
-  async to(writer: string, all: readonly string[] = []): Promise<void> {
-    const opened = await this.#open(writer);
-    if (opened === undefined) return;
-    const { url, name } = opened;
-    const isWorthIt = typeof name === "string" && this.#changes.length <= sentAgainBytesMax;
-    const early = new EarlyFetches({
-      from: String(name),
-      others: isWorthIt ? all.filter((other) => other !== writer) : [],
-      open: async (other, signal) => (await this.#open(other, { signal }))?.url,
-    });
-    await this.#sendMissing({ url, writer, early }).finally(() => early.stop());
+    // Earlier releases do not say their name.
+    const onLarge: Target["onLarge"] = (blob) => {
+      if (typeof name === "string") early?.received(name, blob);
+    };
+    await this.#sendMissing({ url, writer, onLarge });
     await askFields(`${url}/submit`, { method: "POST" });
     this.#onProgress({
       phase: "order",
@@ -134,7 +117,7 @@ export class Upload {
   }
 
   async #send(
-    { url, writer, early }: Target,
+    { url, writer, onLarge }: Target,
     missing: readonly { digest: Digest; size: number }[],
   ): Promise<void> {
     const totalBytes = this.doneBytes + missing.reduce((sum, { size }) => sum + size, 0);
@@ -153,12 +136,10 @@ export class Upload {
       report(batch.reduce((sum, { size }) => sum + size, 0));
     });
     const large = missing.filter(({ size }) => size > limits.packedBlobBytesMax);
-    let begun = 0;
     await twoAtOnce(large, async (blob) => {
-      begun++;
       await this.#sendLarge(url, blob, report);
-      // Others find the difference to an older version only by the ordered update, which follows the last files anyway.
-      if (!this.#bases.has(blob.digest) && begun < large.length) early.received(blob);
+      // Others find the difference to an older version only by the ordered update.
+      if (!this.#bases.has(blob.digest)) onLarge(blob);
     });
   }
 

@@ -17,7 +17,7 @@ import {
   writersMet,
 } from "../committee/index.ts";
 import { Supervisor } from "../pace/index.ts";
-import { ApprovalDesk, type Desk, WaitingDesk, Ways } from "../publishing/index.ts";
+import { ApprovalDesk, type Desk, FetchDesk, WaitingDesk, Ways } from "../publishing/index.ts";
 import { GarbageCollector, Scrubber, Upkeep } from "../retention/index.ts";
 import { JointKeyDesk, JointSigner } from "../signing/index.ts";
 import { contestIn, type HostStore, isAt, isPassed, stageIn } from "../store/index.ts";
@@ -129,6 +129,7 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
     time: new TimeDesk(of),
     shares: new ShareDesk(of),
     jointKeys: new JointKeyDesk(of),
+    fetches: new FetchDesk(of),
     approvals: new ApprovalDesk(role, verifier),
     ways: new Ways(of),
     waiting: new WaitingDesk({

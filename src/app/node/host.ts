@@ -72,9 +72,7 @@ class Host {
     this.#desk = new Desk(base.verifier, () => {
       const { network, store, fetcher, writer } = this.#now;
       const { lists } = fetcher;
-      const name = network.writers.find(({ nodeKey }) => nodeKey === base.nodeKey.publicKey)?.name;
-      const content = { blobs: store.blobs, lists, fetcher };
-      return { network, name, ...content, writer: defined(writer, "a writer has a desk") };
+      return { network, blobs: store.blobs, lists, writer: defined(writer, "a writer has a desk") };
     });
     this.failed = new Promise((resolve) => {
       this.#report = resolve;

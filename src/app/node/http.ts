@@ -35,6 +35,7 @@ import {
 import {
   type ApprovalDesk,
   type Desk,
+  type FetchDesk,
   publishRoutes,
   type WaitingDesk,
   type Ways,
@@ -63,6 +64,7 @@ export interface Served extends GatewayHost {
   readonly jointKeys: JointKeyDesk;
   /** Takes updates from publishers. Readers have none. */
   readonly desk: Desk | undefined;
+  readonly fetches: FetchDesk;
   readonly approvals: ApprovalDesk;
   readonly waiting: WaitingDesk;
   readonly ways: Ways;

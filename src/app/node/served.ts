@@ -25,6 +25,7 @@ type Duties = Pick<
   | "jointKeys"
   | "desk"
   | "approvals"
+  | "fetches"
   | "waiting"
   | "ways"
 > & { readonly clocks: ClockWatch | undefined };

@@ -1,4 +1,5 @@
 export { ApprovalDesk } from "./approval-desk.ts";
+export { FetchDesk } from "./fetch-desk.ts";
 export { HeldUpdates } from "./held-updates.ts";
 export { Desk, type DeskWriter } from "./publish-desk.ts";
 export { publishRoutes } from "./publish-routes.ts";

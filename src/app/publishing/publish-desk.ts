@@ -30,18 +30,11 @@ import { groupsOf } from "../../core/split/index.ts";
 import { BlobError, type BlobStore, type Splice, StorageError } from "../../io/ports/index.ts";
 import { readAll, readBulk, ServerError } from "../http/index.ts";
 import { runInSlices, SharedRoom } from "../pace/index.ts";
-import {
-  type ChangeLists,
-  type ContentFetcher,
-  missingBlobs,
-  putSpliced,
-} from "../replication/index.ts";
+import { type ChangeLists, missingBlobs, putSpliced } from "../replication/index.ts";
 import { makeRoom, type Open } from "./publish-room.ts";
 
 /** Change lists that are being received at once, in bytes: of one publisher, and of all. */
 const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };
-/** Files that are being fetched for open updates: of one publisher, and of all. */
-const fetchedMax = { own: 2, all: 8 };
 const storeBatchBytes = 4 * 1024 * 1024;
 
 /** What the desk needs from its writer. */
@@ -63,9 +56,6 @@ export interface DeskParts {
   readonly blobs: BlobStore;
   readonly writer: DeskWriter;
   readonly lists: ChangeLists;
-  readonly fetcher: Pick<ContentFetcher, "from">;
-  /** Name of this writer. */
-  readonly name: string | undefined;
 }
 
 /** Takes updates from publishers. Checks a record before it takes any content, and orders only complete updates. */
@@ -74,7 +64,6 @@ export class Desk {
   readonly #now: () => DeskParts;
   readonly #open = new Map<Digest, Open>();
   readonly #received = new SharedRoom<PublicKey>(receivedMax);
-  readonly #fetched = new SharedRoom<PublicKey>(fetchedMax);
   /** Submitted updates that are not in the order yet. */
   readonly #ordered = new Map<Digest, Open>();
 
@@ -82,10 +71,6 @@ export class Desk {
   constructor(verifier: Verifier, now: () => DeskParts) {
     this.#verifier = verifier;
     this.#now = now;
-  }
-
-  get name(): string | undefined {
-    return this.#now().name;
   }
 
   get #network(): Network {
@@ -258,29 +243,6 @@ export class Desk {
     return refusing(async () => ok({ complete: await put() }));
   }
 
-  /** Fetches a blob of an open update from another writer of the committee, to which it was uploaded. */
-  async fetch(
-    id: Digest,
-    { digest, from }: { readonly digest: Digest; readonly from: string },
-  ): Promise<Result<{ readonly complete: boolean }>> {
-    const found = this.#find(id);
-    if (!found.ok) return found;
-    const size = found.value.blobs?.get(digest);
-    if (size === undefined) return fail("NOT_NAMED", "the update does not name this blob");
-    const source = this.#network.writers.find(({ name }) => name === from && name !== this.name);
-    if (source === undefined) return fail("BAD_REQUEST", "from must name another writer");
-    const { publisher } = found.value.update.record;
-    if (!this.#fetched.take(publisher, 1))
-      return fail("BUSY", "too many files are being fetched here; try again later");
-    found.value.isElsewhere = true;
-    try {
-      await this.#now().fetcher.from(source.http, { digest, size });
-      return ok({ complete: this.#blobs.has(digest) });
-    } finally {
-      this.#fetched.give(publisher, 1);
-    }
-  }
-
   async offset(id: Digest, digest: Digest): Promise<Result<number>> {
     const found = this.#find(id);
     if (!found.ok) return found;
@@ -319,14 +281,12 @@ export class Desk {
     return fail("WRONG_SIZE", `blob ${digest} has ${stored} bytes, not ${said}`);
   }
 
-  /** Forgets updates that were submitted, here or elsewhere, and are in the order by now. */
+  /** Forgets submitted updates that are in the order by now. */
   #forgetOrdered(): void {
     for (const id of this.#ordered.keys()) {
       const isInOrder = this.#writer.hasOutcome(id) || this.#writer.state.pending.has(id);
       if (isInOrder) this.#ordered.delete(id);
     }
-    for (const [id, { isElsewhere }] of this.#open)
-      if (isElsewhere === true && this.#writer.hasOutcome(id)) this.#open.delete(id);
   }
 
   /** Whether a blob belongs to an update that is open or submitted here. Garbage collection must keep it. */

@@ -11,8 +11,6 @@ export interface Open {
    * search starts here.
    */
   hereUntil: number;
-  /** Its content comes from another writer, to which it will be submitted. */
-  isElsewhere?: true;
 }
 
 /** Places for updates that are open or wait for the order. */

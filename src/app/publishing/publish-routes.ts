@@ -1,9 +1,10 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
-import { type Digest, isDigest, limits } from "../../core/base/index.ts";
+import { type Digest, isDigest, limits, ok } from "../../core/base/index.ts";
 import type { Splice } from "../../io/ports/index.ts";
 import { answer, bodyOf, refuseCode } from "../gateway/index.ts";
 import { lent } from "../http/index.ts";
 import type { ApprovalDesk } from "./approval-desk.ts";
+import type { FetchDesk } from "./fetch-desk.ts";
 import type { Desk } from "./publish-desk.ts";
 import type { WaitingDesk } from "./waiting.ts";
 import type { Ways } from "./ways.ts";
@@ -23,6 +24,7 @@ export function publishRoutes(
   server: FastifyInstance,
   now: () => {
     readonly desk: Desk | undefined;
+    readonly fetches: FetchDesk;
     readonly approvals: ApprovalDesk;
     readonly waiting: WaitingDesk;
     readonly ways: Ways;
@@ -35,8 +37,12 @@ export function publishRoutes(
     records,
     on(async ({ desk }, request, reply) => {
       const opened = await desk.open(bodyOf(request));
-      return opened.ok ? reply.send({ ...opened.value, writer: desk.name }) : answer(reply, opened);
+      const writer = now().fetches.name;
+      return answer(reply, opened.ok ? ok({ ...opened.value, writer }) : opened);
     }),
+  );
+  server.post("/.smalti/v1/fetches", records, async (request, reply) =>
+    answer(reply, await now().fetches.fetch(bodyOf(request))),
   );
   server.post(
     "/.smalti/v1/policy",
@@ -87,13 +93,6 @@ function contentRoutes(server: FastifyInstance, on: (handle: DeskHandler) => Han
     on(async ({ desk, id, digest }, _, reply) => {
       const offset = await desk.offset(id, digest);
       return offset.ok ? reply.send({ offset: offset.value }) : answer(reply, offset);
-    }),
-  );
-  server.post(
-    `${base}/:id/blobs/:digest/fetch`,
-    on(async ({ desk, id, digest }, request, reply) => {
-      const from = String((request.query as { from?: unknown }).from);
-      return answer(reply, await desk.fetch(id, { digest, from }));
     }),
   );
   server.put(

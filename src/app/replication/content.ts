@@ -203,18 +203,16 @@ export class ContentFetcher {
     await this.#persist([...wanted], {});
   }
 
-  /** Asks one source once for a blob. */
-  async from(
+  /** Asks one source once for a large blob of an update that is not ordered yet. Returns whether it is stored then. */
+  async early(
     source: string,
-    { digest, size }: { readonly digest: Digest; readonly size: number },
-  ): Promise<void> {
-    if (this.#blobs.has(digest)) return;
-    const missing = new Map([[digest, size]]);
-    await this.#fetchFrom(source, { missing, bases: noBases, patienceMs: stallMs }).catch(
-      (error: unknown) => {
-        if (!(error instanceof WrongSizeError)) throw error;
-      },
-    );
+    blob: { readonly digest: Digest; readonly size: number; readonly by: string },
+  ): Promise<boolean> {
+    if (blob.size > limits.packedBlobBytesMax)
+      await this.#large
+        .early(source, blob, stallMs)
+        .catch((error) => this.#onFailure(source, error, 1));
+    return this.#blobs.has(blob.digest);
   }
 
   /** Fetches a missing blob that a client requested. */

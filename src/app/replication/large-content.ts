@@ -15,6 +15,8 @@ interface Large {
   readonly digest: Digest;
   readonly size: number;
   readonly base: Digest | undefined;
+  /** Owner of its unfinished file, if that is not the usual one. */
+  readonly by?: string;
 }
 
 /** Bytes of a blob from `start` to `end`, exclusive. */
@@ -33,6 +35,8 @@ export class LargeContent {
   readonly #reach: Reach | undefined;
   /** Transfers in progress. */
   readonly #coming = new Map<Digest, Promise<void>>();
+  /** Digest and source → transfer for an update that is not ordered yet. */
+  readonly #early = new Map<string, Promise<void>>();
 
   constructor(options: {
     readonly blobs: BlobStore;
@@ -49,8 +53,27 @@ export class LargeContent {
   }
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
-  fetch(source: string, blob: Large, patienceMs: number): Promise<void> {
+  async fetch(source: string, blob: Large, patienceMs: number): Promise<void> {
+    await this.#early.get(`${blob.digest} ${source}`)?.catch(() => undefined);
     return this.#alone(blob.digest, () => this.#load(source, blob, patienceMs));
+  }
+
+  /**
+   * Fetches a blob before its update is ordered. The source may cheat, so no other source's transfer waits for this one,
+   * or continues its bytes.
+   */
+  async early(
+    source: string,
+    blob: Omit<Large, "base"> & { readonly by: string },
+    patienceMs: number,
+  ): Promise<void> {
+    const name = `${blob.digest} ${source}`;
+    const running = this.#early.get(name);
+    if (running !== undefined) return running;
+    if (this.#blobs.has(blob.digest) || this.#coming.has(blob.digest)) return;
+    const coming = this.#load(source, { ...blob, base: undefined }, patienceMs);
+    this.#early.set(name, coming);
+    await coming.finally(() => this.#early.delete(name));
   }
 
   /** Fetches a blob only if the source has all of it, and it differs little from its base. */
@@ -74,8 +97,9 @@ export class LargeContent {
   }
 
   async #load(source: string, blob: Large, patienceMs: number): Promise<void> {
-    const { digest, size, base } = blob;
-    const offset = await this.#blobs.partialSize(digest);
+    const { base, ...whole } = blob;
+    const { digest, size, by } = whole;
+    const offset = await this.#blobs.partialSize(digest, by);
     if (
       offset === 0 &&
       base !== undefined &&
@@ -85,7 +109,7 @@ export class LargeContent {
     const part = { start: offset, end: size, patienceMs };
     const { body, from } = await this.#bytesFrom(source, blob, part);
     await this.#blobs
-      .putLarge({ digest, size, offset: from }, steadily(lent(body)))
+      .putLarge({ ...whole, offset: from }, steadily(lent(body)))
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
   }

@@ -69,6 +69,7 @@ export type Kind =
   | "ready"
   | "refounding"
   | "approval"
+  | "fetch-order"
   | "request"
   | "batch"
   | "vote"

@@ -174,7 +174,7 @@ export class LargeBlobs {
     if (bavail * bsize < blob.size + spareBytes)
       throw new StorageError(
         "STORAGE_WRITE_FAILED",
-        `${this.#directory} has no room for the ${blob.size} bytes of blob ${blob.digest}, which is stored as a recipe; free some`,
+        `${this.#directory} has ${bavail * bsize} bytes free, and needs ${blob.size + spareBytes} to write out the recipe of blob ${blob.digest}; free some`,
       );
     const content = this.files.stream(blob, { start: 0, end: blob.size });
     const index = { isKept: isRemoved, kept: () => undefined };

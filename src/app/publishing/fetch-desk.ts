@@ -1,0 +1,56 @@
+import { fail, ok, type PublicKey, type Result } from "../../core/base/index.ts";
+import type { Network } from "../../core/committee/index.ts";
+import type { Verifier } from "../../core/crypto/index.ts";
+import { mayWrite, readFetchOrder } from "../../core/mirror/index.ts";
+import { SharedRoom } from "../pace/index.ts";
+import type { ContentFetcher } from "../replication/index.ts";
+import type { DeskWriter } from "./publish-desk.ts";
+
+/** Files that are being fetched: of one publisher, and of all. */
+const fetchedMax = { own: 2, all: 8 };
+
+interface FetchParts {
+  readonly network: Network;
+  readonly verifier: Verifier;
+  readonly nodeKey: { readonly publicKey: PublicKey };
+  readonly writer: Pick<DeskWriter, "state" | "hasOutcome"> | undefined;
+  readonly fetcher: Pick<ContentFetcher, "early">;
+}
+
+/** Fetches large files from another writer while their publisher still uploads further ones to it. */
+export class FetchDesk {
+  readonly #parts: FetchParts;
+  readonly #fetched = new SharedRoom<PublicKey>(fetchedMax);
+  /** Name of this writer, by which a publisher tells others where to fetch. */
+  readonly name: string | undefined;
+
+  constructor(parts: FetchParts) {
+    this.#parts = parts;
+    this.name = parts.network.writers.find(
+      ({ nodeKey }) => nodeKey === parts.nodeKey.publicKey,
+    )?.name;
+  }
+
+  /** Follows a signed order. Faults: those of the order; NOT_A_WRITER, NOT_PERMITTED, BAD_REQUEST, BUSY. */
+  async fetch(wire: Uint8Array): Promise<Result<{ readonly complete: boolean }>> {
+    const { network, verifier, writer, fetcher } = this.#parts;
+    if (writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");
+    const read = readFetchOrder(wire, verifier);
+    if (!read.ok) return read;
+    const { group, publisher, update, digest, size, from } = read.value;
+    const { policy, tsMs } = writer.state;
+    if (group !== network.group || !mayWrite(policy, read.value, Math.max(tsMs, Date.now())))
+      return fail("NOT_PERMITTED", "this key may not write that tree in this network");
+    const source = network.writers.find(({ name }) => name === from && name !== this.name);
+    if (source === undefined || writer.hasOutcome(update))
+      return fail("BAD_REQUEST", "an order names another writer, and an unfinished update");
+    if (!this.#fetched.take(publisher, 1))
+      return fail("BUSY", "too many files are being fetched here; try again later");
+    try {
+      const by = `${publisher.slice(0, 32)}from${source.nodeKey.slice(0, 16)}`;
+      return ok({ complete: await fetcher.early(source.http, { digest, size, by }) });
+    } finally {
+      this.#fetched.give(publisher, 1);
+    }
+  }
+}

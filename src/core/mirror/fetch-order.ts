@@ -1,0 +1,82 @@
+import {
+  type Digest,
+  fail,
+  fromHex,
+  limits,
+  ok,
+  type PublicKey,
+  type Result,
+} from "../base/index.ts";
+import {
+  digest,
+  encode,
+  exactBytes,
+  fields,
+  natural,
+  publicKey,
+  read,
+  type Shape,
+  text,
+  type Value,
+} from "../codec/index.ts";
+import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
+
+/**
+ * A publisher's word that a writer has a blob of an update whose upload goes on. Other writers get this instead of the
+ * signed update: with that, a cheater among them could disturb the upload, or have it ordered as its own.
+ */
+export interface FetchOrder {
+  readonly group: Digest;
+  readonly publisher: PublicKey;
+  readonly tree: string;
+  readonly update: Digest;
+  readonly digest: Digest;
+  readonly size: number;
+  /** Name of the writer that has it. */
+  readonly from: string;
+}
+
+function orderValue({
+  group,
+  publisher,
+  tree,
+  update,
+  digest: blob,
+  size,
+  from,
+}: FetchOrder): Value {
+  return [fromHex(group), fromHex(publisher), tree, fromHex(update), fromHex(blob), size, from];
+}
+
+const signedOf = (order: FetchOrder): Uint8Array =>
+  signingBytes("fetch-order", taggedDigest("fetch-order", encode(orderValue(order))));
+
+/** Encodes a fetch order with the signature of its publisher. */
+export function signFetchOrder(order: FetchOrder, signer: Signer): Uint8Array {
+  return encode([orderValue(order), signer.sign(signedOf(order))]);
+}
+
+const signedShape: Shape<FetchOrder & { readonly signature: Uint8Array }> = (value, what) => {
+  const [order, signature] = fields(2)(value, what);
+  const [group, publisher, tree, update, blob, size, from] = fields(7)(order, what);
+  return {
+    group: digest(group, `${what}.group`),
+    publisher: publicKey(publisher, `${what}.publisher`),
+    tree: text(limits.treeNameBytesMax)(tree, `${what}.tree`),
+    update: digest(update, `${what}.update`),
+    digest: digest(blob, `${what}.digest`),
+    size: natural(limits.blobBytesMax)(size, `${what}.size`),
+    from: text(limits.nameBytesMax)(from, `${what}.from`),
+    signature: exactBytes(64)(signature, `${what}.signature`),
+  };
+};
+
+/** Reads and verifies a fetch order by any key; the policy says whose counts. Faults: MALFORMED_*, BAD_SIGNATURE. */
+export function readFetchOrder(wire: Uint8Array, verifier: Verifier): Result<FetchOrder> {
+  const said = read(wire, signedShape, "order");
+  if (!said.ok) return said;
+  const { signature, ...order } = said.value;
+  return verifier.verify(order.publisher, signedOf(order), signature)
+    ? ok(order)
+    : fail("BAD_SIGNATURE", "the order is not signed by its publisher");
+}
