@@ -95,9 +95,9 @@ export class Challenger {
     const list = await runInSlices(changes.read());
     if (!list.ok) return undefined;
     const { blobs } = this.#parts.store;
-    const small = list.value.changes.flatMap(({ leaf }) =>
-      leaf?.kind === "file" && leaf.size <= contentBytesMax ? [leaf.digest] : [],
-    );
+    const small: Digest[] = [];
+    for (const { leaf } of list.value.changes)
+      if (leaf?.kind === "file" && leaf.size <= contentBytesMax) small.push(leaf.digest);
     const digest = small[this.#random.below(Math.max(1, small.length))];
     const bytes = digest && (await blobs.read(digest).catch(() => undefined));
     return digest === undefined || bytes === undefined ? undefined : { digest, bytes };

@@ -108,6 +108,9 @@ const changesPerStep = 256;
 /** Bound for the encoded items of one change, which has eleven at most. */
 const itemsPerChange = 32;
 
+/** The blobs of decoded lists. Reading collects them anyway, in steps. */
+const blobsRead = new WeakMap<ChangeList, ReadonlyMap<Digest, number>>();
+
 /** {@link decodeChanges} in steps: a long list takes seconds. */
 export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> {
   const pieces = new Pieces(encoded, itemsPerChange);
@@ -129,7 +132,10 @@ export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> 
   }
   assert(changes.length > 0, "a change list changes something");
   const end = pieces.end();
-  return end.ok ? ok({ tree, baseHeight, changes }) : end;
+  if (!end.ok) return end;
+  const list = { tree, baseHeight, changes };
+  blobsRead.set(list, sizes);
+  return ok(list);
 }
 
 /** Whether an earlier change of the list gives the same content another size. */
@@ -240,6 +246,8 @@ export function changesDigest(encoded: Uint8Array): Digest {
 
 /** The blobs that a change list names, each once, with their sizes in bytes. */
 export function blobsOf(changes: ChangeList): ReadonlyMap<Digest, number> {
+  const known = blobsRead.get(changes);
+  if (known !== undefined) return known;
   const blobs = new Map<Digest, number>();
   for (const { leaf } of changes.changes) {
     if (leaf?.kind !== "file") continue;

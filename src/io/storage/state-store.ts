@@ -34,8 +34,8 @@ export async function openStateStore(directory: string): Promise<LmdbStateStore>
   }
 }
 
-/** Most entries that the main thread writes in one transaction (about 60 ms). A separate thread writes larger ones. */
-const inlineMax = 16_384;
+/** Most entries that the main thread writes in one transaction (about 15 ms). A separate thread writes larger ones. */
+const inlineMax = 4096;
 /** Time until waiting entries are committed, milliseconds. */
 const waitingMs = 1000;
 
