@@ -88,7 +88,6 @@ describe("one HTTP exchange", () => {
   test("a server that sends only interim answers is given up", async () => {
     answer = (_, response) => {
       for (let i = 0; i < 100; i++) response.writeProcessing();
-      response.end();
     };
     await assert.rejects(askBytes(url(), 10), /interim answers only/);
   });

@@ -61,8 +61,9 @@ export async function formatOf(directory: string): Promise<number> {
       "STORAGE_NEWER_FORMAT",
       `${directory} was written by a newer release of smalti (format ${noted}; this one reads up to ${dataFormat}): install that release again`,
     );
-  // The first release knows no mark. After a downgrade to it, the mark says 1 and the state is of version 0.
-  return (await hasFirstState(directory)) ? 0 : (noted ?? dataFormat);
+  // The first two releases know no mark. After a downgrade to the first, the mark is there and the state of version 0.
+  const ofState = await stateFormat(directory);
+  return ofState === 0 ? 0 : (noted ?? ofState ?? dataFormat);
 }
 
 /** Returns the noted version; `undefined` if there is no note. */
@@ -83,8 +84,8 @@ async function notedFormat(path: string): Promise<number | undefined> {
 /** Fields of the replicated state before version 1, of which the sixth was a number. */
 const firstStateFields = 13;
 
-/** Whether the state in a directory is of version 0. */
-async function hasFirstState(directory: string): Promise<boolean> {
+/** Returns the version of the state in a directory; `undefined` if it has none. */
+async function stateFormat(directory: string): Promise<0 | 1 | undefined> {
   const path = join(directory, "state");
   const isThere = await lstat(path).then(
     () => true,
@@ -94,13 +95,13 @@ async function hasFirstState(directory: string): Promise<boolean> {
       throw error;
     },
   );
-  if (!isThere || !(await readdir(path)).includes("data.mdb")) return false;
+  if (!isThere || !(await readdir(path)).includes("data.mdb")) return undefined;
   const store = await openStateStore(path);
   try {
     const state = store.get(stateKeys.mirror);
     const decoded = state && decode(state, state.length);
     const fields = decoded?.ok === true && Array.isArray(decoded.value) ? decoded.value : [];
-    return fields.length === firstStateFields && typeof fields[5] === "number";
+    return fields.length === firstStateFields && typeof fields[5] === "number" ? 0 : 1;
   } finally {
     await store.close();
   }
