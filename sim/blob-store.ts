@@ -66,6 +66,10 @@ export class SimBlobStore implements BlobStore {
     this.#partial.set(name, after);
   }
 
+  async removePartial({ digest, by = "" }: Pick<PartialBlob, "digest" | "by">): Promise<void> {
+    this.#partial.delete(`${digest}.${by}`);
+  }
+
   async readPart(
     { digest, by = "" }: Pick<PartialBlob, "digest" | "by">,
     start: number,

@@ -35,6 +35,7 @@ test("an early fetch from a cheater neither delays nor spoils the one from an ho
   honest.server.on("request", ({ headers }) => assert.equal(headers.range, undefined));
   const { blobs, content } = host();
   await content.early(short.url, { ...blob, by: "short" }, 60_000);
+  assert.equal(await blobs.partialSize(blob.digest, "short"), 0);
   content.early(hanging.url, { ...blob, by: "hanging" }, 60_000).catch(() => undefined);
   await once(hanging.server, "request");
   await content.fetch(honest.url, blob, 60_000);
@@ -53,4 +54,17 @@ test("the same source is not asked twice", async (t) => {
     content.fetch(url, blob, 5000),
   ]);
   assert.deepEqual([blobs.has(blob.digest), asked], [true, 1]);
+});
+
+test("nobody waits for an early fetch of another size", { timeout: 20_000 }, async (t) => {
+  let asked = 0;
+  const { url, server } = await sourceOf(t, (_, response) => {
+    if (asked++ === 0) response.write("endless");
+    else response.end(bytes);
+  });
+  const { blobs, content } = host();
+  content.early(url, { ...blob, size: 2 ** 40, by: "p" }, 60_000).catch(() => undefined);
+  await once(server, "request");
+  await content.fetch(url, blob, 60_000);
+  assert.ok(blobs.has(blob.digest));
 });

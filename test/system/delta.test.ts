@@ -127,7 +127,7 @@ describe("large files that changed in part", () => {
     const { key, trust } = publisher;
     const [digest, size] = [sha256(Buffer.from("absent")), 5_000_000];
     const { publicKey } = key.signer;
-    const good = { group: trust.network.group, publisher: publicKey, tree: "t", update: digest };
+    const good = { group: trust.network.group, publisher: publicKey, tree: "t", atMs: Date.now() };
     const said = async (bend: object, signer = key.signer): Promise<unknown> => {
       const body = Buffer.from(
         signFetchOrder({ ...good, digest, size, from: "w1", ...bend }, signer),
@@ -145,6 +145,7 @@ describe("large files that changed in part", () => {
     assert.equal(await said({}, stranger), "BAD_SIGNATURE");
     assert.equal(await said({ publisher: stranger.publicKey }, stranger), "NOT_PERMITTED");
     assert.equal(await said({ group: digest }), "NOT_PERMITTED");
+    assert.equal(await said({ atMs: Date.now() - 3_600_000 }), "BAD_REQUEST");
     for (const from of ["w0", "r0", net.readers[0]?.http])
       assert.equal(await said({ from }), "BAD_REQUEST");
   });

@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { type Digest, limits } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
-import { type SignedUpdate, signFetchOrder } from "../../core/mirror/index.ts";
+import { signFetchOrder, type UpdateRecord } from "../../core/mirror/index.ts";
 import { askFields } from "../http/index.ts";
 
 /** Smaller files are fetched quickly enough after the order, bytes. */
@@ -14,14 +14,14 @@ const patienceMs = 600_000;
  * whatever they lack, they fetch once the update is ordered. So a writer that fails is not asked again.
  */
 export class EarlyFetches {
-  readonly #update: SignedUpdate;
+  readonly #record: UpdateRecord;
   readonly #signer: Signer;
   readonly #stop = new AbortController();
   /** Writer → whether it has fetched everything so far. */
   readonly #lanes: Map<string, Promise<boolean>>;
 
-  constructor(update: SignedUpdate, signer: Signer, others: readonly string[]) {
-    this.#update = update;
+  constructor(record: UpdateRecord, signer: Signer, others: readonly string[]) {
+    this.#record = record;
     this.#signer = signer;
     this.#lanes = new Map(others.map((writer) => [writer, Promise.resolve(true)]));
     setMaxListeners(0, this.#stop.signal);
@@ -33,17 +33,19 @@ export class EarlyFetches {
     { digest, size }: { readonly digest: Digest; readonly size: number },
   ): void {
     if (size < earlyBytesLeast || from.length > limits.nameBytesMax) return;
-    const { id: update, record } = this.#update;
-    const body = signFetchOrder({ ...record, update, digest, size, from }, this.#signer);
-    const headers = { "content-type": "application/octet-stream" };
-    const how = { method: "POST", headers, body, patienceMs, signal: this.#stop.signal } as const;
+    const fetches = async (writer: string): Promise<boolean> => {
+      const order = { ...this.#record, atMs: Date.now(), digest, size, from };
+      const { complete } = await askFields(`${writer}/.smalti/v1/fetches`, {
+        ...{ method: "POST", patienceMs, signal: this.#stop.signal },
+        headers: { "content-type": "application/octet-stream" },
+        body: signFetchOrder(order, this.#signer),
+      });
+      return complete === true;
+    };
     for (const [writer, before] of this.#lanes) {
-      const fetches = async (): Promise<boolean> =>
-        (await before) &&
-        (await askFields(`${writer}/.smalti/v1/fetches`, how))["complete"] === true;
       this.#lanes.set(
         writer,
-        fetches().catch(() => false),
+        before.then((isGood) => isGood && fetches(writer)).catch(() => false),
       );
     }
   }

@@ -1,19 +1,21 @@
 import { fail, ok, type PublicKey, type Result } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
-import { mayWrite, readFetchOrder } from "../../core/mirror/index.ts";
+import { readFetchOrder } from "../../core/mirror/index.ts";
 import { SharedRoom } from "../pace/index.ts";
 import type { ContentFetcher } from "../replication/index.ts";
-import type { DeskWriter } from "./publish-desk.ts";
+import { type DeskWriter, publisherRefusal } from "./publish-desk.ts";
 
 /** Files that are being fetched: of one publisher, and of all. */
 const fetchedMax = { own: 2, all: 8 };
+/** For how long an order counts, milliseconds. Whoever gets one can repeat it. */
+const validMs = 300_000;
 
 interface FetchParts {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly nodeKey: { readonly publicKey: PublicKey };
-  readonly writer: Pick<DeskWriter, "state" | "hasOutcome"> | undefined;
+  readonly writer: Pick<DeskWriter, "state" | "whyNot"> | undefined;
   readonly fetcher: Pick<ContentFetcher, "early">;
 }
 
@@ -31,19 +33,21 @@ export class FetchDesk {
     )?.name;
   }
 
-  /** Follows a signed order. Faults: those of the order; NOT_A_WRITER, NOT_PERMITTED, BAD_REQUEST, BUSY. */
+  /** Follows a signed order. Faults: those of the order and of an upload; NOT_A_WRITER, BAD_REQUEST, BUSY. */
   async fetch(wire: Uint8Array): Promise<Result<{ readonly complete: boolean }>> {
     const { network, verifier, writer, fetcher } = this.#parts;
     if (writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");
     const read = readFetchOrder(wire, verifier);
     if (!read.ok) return read;
-    const { group, publisher, update, digest, size, from } = read.value;
-    const { policy, tsMs } = writer.state;
-    if (group !== network.group || !mayWrite(policy, read.value, Math.max(tsMs, Date.now())))
-      return fail("NOT_PERMITTED", "this key may not write that tree in this network");
+    const { group, publisher, atMs, digest, size, from } = read.value;
+    if (group !== network.group) return fail("NOT_PERMITTED", "the order is for another network");
+    const refused = publisherRefusal(writer, read.value);
+    if (refused !== undefined) return refused;
+    if (Math.abs(Date.now() - atMs) > validMs)
+      return fail("BAD_REQUEST", "the order is old, or a clock is wrong");
     const source = network.writers.find(({ name }) => name === from && name !== this.name);
-    if (source === undefined || writer.hasOutcome(update))
-      return fail("BAD_REQUEST", "an order names another writer, and an unfinished update");
+    if (source === undefined || writer.state.convicted.has(source.index))
+      return fail("BAD_REQUEST", "an order names another writer, and none that is convicted");
     if (!this.#fetched.take(publisher, 1))
       return fail("BUSY", "too many files are being fetched here; try again later");
     try {

@@ -118,18 +118,8 @@ export class Desk {
 
   /** Returns why this writer does not take the update now, if there is a reason. */
   #refusal(record: UpdateRecord): Result<never> | undefined {
-    const { whyNot, state } = this.#writer;
-    if (whyNot !== undefined) return { ok: false, error: whyNot };
-    if (!mayWrite(state.policy, record, Math.max(state.tsMs, Date.now()))) {
-      const key = record.publisher.slice(0, 16);
-      return fail("NOT_PERMITTED", `the key ${key}… may not write the tree "${record.tree}"`);
-    }
-    const quota = quotaOf(state.policy, record.publisher);
-    if (isOverQuota(state, record.publisher, quota))
-      return fail(
-        "OVER_QUOTA",
-        `this publisher has used up its ${quota} updates for the hour that began at ${new Date(state.taken.hour * hourMs).toISOString()}; try again in the next hour, or ask an administrator for more: smalti publisher grant --per-hour`,
-      );
+    const refused = publisherRefusal(this.#writer, record);
+    if (refused !== undefined) return refused;
     const why = this.#embargoFault(record);
     if (why !== undefined) return fail(...why);
     if ((record.source?.observers ?? 0) > this.#network.writers.length)
@@ -309,6 +299,25 @@ export class Desk {
     const ordered = this.#writer.order(messageKinds.policy, wire);
     return ordered.ok ? ok({ id: change.value.id }) : ordered;
   }
+}
+
+/** Returns why a writer takes no content for a tree from a publisher now, if there is a reason. */
+export function publisherRefusal(
+  { whyNot, state }: Pick<DeskWriter, "whyNot" | "state">,
+  record: Parameters<typeof mayWrite>[1],
+): Result<never> | undefined {
+  if (whyNot !== undefined) return { ok: false, error: whyNot };
+  if (!mayWrite(state.policy, record, Math.max(state.tsMs, Date.now()))) {
+    const key = record.publisher.slice(0, 16);
+    return fail("NOT_PERMITTED", `the key ${key}… may not write the tree "${record.tree}"`);
+  }
+  const quota = quotaOf(state.policy, record.publisher);
+  if (isOverQuota(state, record.publisher, quota))
+    return fail(
+      "OVER_QUOTA",
+      `this publisher has used up its ${quota} updates for the hour that began at ${new Date(state.taken.hour * hourMs).toISOString()}; try again in the next hour, or ask an administrator for more: smalti publisher grant --per-hour`,
+    );
+  return undefined;
 }
 
 /** What to tell a publisher whose embargo is refused. */

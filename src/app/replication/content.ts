@@ -208,10 +208,14 @@ export class ContentFetcher {
     source: string,
     blob: { readonly digest: Digest; readonly size: number; readonly by: string },
   ): Promise<boolean> {
-    if (blob.size > limits.packedBlobBytesMax)
-      await this.#large
-        .early(source, blob, stallMs)
-        .catch((error) => this.#onFailure(source, error, 1));
+    try {
+      if (blob.size > limits.packedBlobBytesMax)
+        await this.#large.early(source, blob, togetherPatienceMs);
+    } catch (error) {
+      if (error instanceof StorageError) throw error;
+      // The publisher may have lied as well as the source.
+      this.#log.debug({ source, reason: String(error) }, "content: an early fetch failed");
+    }
     return this.#blobs.has(blob.digest);
   }
 

@@ -26,6 +26,9 @@ interface Part {
   readonly patienceMs?: number;
 }
 
+const nameOf = (source: string, { digest, size }: Omit<Large, "base">): string =>
+  `${digest} ${size} ${source}`;
+
 /** Fetches large blobs, one request each. It resumes interrupted transfers, and fetches only what changed if it can. */
 export class LargeContent {
   readonly #blobs: BlobStore;
@@ -35,7 +38,7 @@ export class LargeContent {
   readonly #reach: Reach | undefined;
   /** Transfers in progress. */
   readonly #coming = new Map<Digest, Promise<void>>();
-  /** Digest and source → transfer for an update that is not ordered yet. */
+  /** Blob and source → transfer for an update that is not ordered yet. */
   readonly #early = new Map<string, Promise<void>>();
 
   constructor(options: {
@@ -54,7 +57,7 @@ export class LargeContent {
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
   async fetch(source: string, blob: Large, patienceMs: number): Promise<void> {
-    await this.#early.get(`${blob.digest} ${source}`)?.catch(() => undefined);
+    await this.#early.get(nameOf(source, blob));
     return this.#alone(blob.digest, () => this.#load(source, blob, patienceMs));
   }
 
@@ -67,13 +70,18 @@ export class LargeContent {
     blob: Omit<Large, "base"> & { readonly by: string },
     patienceMs: number,
   ): Promise<void> {
-    const name = `${blob.digest} ${source}`;
+    const name = nameOf(source, blob);
     const running = this.#early.get(name);
     if (running !== undefined) return running;
     if (this.#blobs.has(blob.digest) || this.#coming.has(blob.digest)) return;
     const coming = this.#load(source, { ...blob, base: undefined }, patienceMs);
     this.#early.set(name, coming);
-    await coming.finally(() => this.#early.delete(name));
+    try {
+      await coming;
+    } finally {
+      this.#early.delete(name);
+      await this.#blobs.removePartial(blob);
+    }
   }
 
   /** Fetches a blob only if the source has all of it, and it differs little from its base. */

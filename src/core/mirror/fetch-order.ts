@@ -22,30 +22,23 @@ import {
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
 
 /**
- * A publisher's word that a writer has a blob of an update whose upload goes on. Other writers get this instead of the
- * signed update: with that, a cheater among them could disturb the upload, or have it ordered as its own.
+ * A publisher's word that a writer has a blob of an update whose upload goes on. It does not name the update: with its id,
+ * a cheater among the other writers could disturb the upload, and with its record have it ordered as its own.
  */
 export interface FetchOrder {
   readonly group: Digest;
   readonly publisher: PublicKey;
   readonly tree: string;
-  readonly update: Digest;
+  /** When it was signed, by the publisher's clock. POSIX milliseconds. */
+  readonly atMs: number;
   readonly digest: Digest;
   readonly size: number;
   /** Name of the writer that has it. */
   readonly from: string;
 }
 
-function orderValue({
-  group,
-  publisher,
-  tree,
-  update,
-  digest: blob,
-  size,
-  from,
-}: FetchOrder): Value {
-  return [fromHex(group), fromHex(publisher), tree, fromHex(update), fromHex(blob), size, from];
+function orderValue({ group, publisher, tree, atMs, digest: blob, size, from }: FetchOrder): Value {
+  return [fromHex(group), fromHex(publisher), tree, atMs, fromHex(blob), size, from];
 }
 
 const signedOf = (order: FetchOrder): Uint8Array =>
@@ -58,12 +51,12 @@ export function signFetchOrder(order: FetchOrder, signer: Signer): Uint8Array {
 
 const signedShape: Shape<FetchOrder & { readonly signature: Uint8Array }> = (value, what) => {
   const [order, signature] = fields(2)(value, what);
-  const [group, publisher, tree, update, blob, size, from] = fields(7)(order, what);
+  const [group, publisher, tree, atMs, blob, size, from] = fields(7)(order, what);
   return {
     group: digest(group, `${what}.group`),
     publisher: publicKey(publisher, `${what}.publisher`),
     tree: text(limits.treeNameBytesMax)(tree, `${what}.tree`),
-    update: digest(update, `${what}.update`),
+    atMs: natural(Number.MAX_SAFE_INTEGER)(atMs, `${what}.atMs`),
     digest: digest(blob, `${what}.digest`),
     size: natural(limits.blobBytesMax)(size, `${what}.size`),
     from: text(limits.nameBytesMax)(from, `${what}.from`),

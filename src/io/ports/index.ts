@@ -160,6 +160,8 @@ export interface BlobStore {
    * `offset` verifies and stores the blob.
    */
   putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void>;
+  /** Removes what has arrived of a large blob from one client. */
+  removePartial(blob: Pick<PartialBlob, "digest" | "by">): Promise<void>;
   /** Reads bytes that {@link putPart} wrote, unverified. `undefined` if the blob has no partial file any more. */
   readPart(
     blob: Pick<PartialBlob, "digest" | "by">,

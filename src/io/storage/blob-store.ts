@@ -212,6 +212,10 @@ export class FileBlobStore implements BlobStore {
     return this.#large.putPart(blob, pieces);
   }
 
+  removePartial(blob: Pick<PartialBlob, "digest" | "by">): Promise<void> {
+    return this.#large.removePartial(blob);
+  }
+
   readPart(
     blob: Pick<PartialBlob, "digest" | "by">,
     start: number,

@@ -78,6 +78,12 @@ export class LargeBlobs {
     }
   }
 
+  /** Leaves a file that is being written. */
+  async removePartial(blob: Owned): Promise<void> {
+    const path = this.#partialPath(blob);
+    if (!this.#uploads.has(path)) await rm(path, { force: true });
+  }
+
   /** Removes partial files that were abandoned, or whose blob is stored. Returns their bytes. */
   async forgetPartials(nowMs: number, isKept: (digest: Digest) => boolean): Promise<number> {
     let bytes = 0;
@@ -179,9 +185,11 @@ export class LargeBlobs {
     const content = this.files.stream(blob, { start: 0, end: blob.size });
     const index = { isKept: isRemoved, kept: () => undefined };
     const whole = { ...blob, offset: 0, by: "recipe" };
-    await this.put(whole, content, index).finally(() =>
-      rm(this.#partialPath(whole), { force: true }),
-    );
+    try {
+      await this.put(whole, content, index);
+    } finally {
+      await this.removePartial(whole);
+    }
   }
 
   /** See `BlobStore.putPart`. */
