@@ -70,7 +70,7 @@ async function follow(outcomes) {
     else failed.add(one.says);
     total.simulatedMs += one.simulatedMs ?? 0;
     if (one.isShortening)
-      console.log(`${one.report}; looking for fewer steps. Repeat: ${one.repeat}`);
+      console.log(`${one.report}\n  repeat: ${one.repeat}\n  looking for fewer steps…`);
     else if (one.report !== undefined || minutes === 0)
       console.log(one.report ?? `${one.says}: all ${steps} steps hold`);
     else if (total.held % 50 === 0) console.log(`${total.held} walks held so far`);

@@ -30,21 +30,24 @@ function* chosen(): Generator<Walk> {
   }
 }
 
+let taken = 0;
 for (const walk of chosen()) {
+  // Modules keep some state from one walk to the next, so only the same walks in the same order repeat a failure.
+  const { steps, first, every } = values;
+  const same = `--steps=${steps} --first=${first} --every=${every} --count=${++taken}`;
+  const repeat = `npm run build && node dist/test/machine/main.js ${values.past ? "--past " : ""}${same}`;
   const tell = (said: string | undefined, isShortening = false): void => {
     const outcome: Outcome = {
       says: walk.says,
-      repeat: values.past
-        ? "npm run build && node dist/test/machine/main.js --past"
-        : `npm run walk -- --seed ${walk.setting.seed} --steps ${values.steps}`,
+      repeat,
       ...{ report: said, isShortening },
       simulatedMs: trueMs(),
       events: eventsSoFar(),
     };
     process.stdout.write(`${JSON.stringify(outcome)}\n`);
   };
-  const onShortening = ({ at }: WalkFailure): void =>
-    tell(`${walk.says}: step ${at + 1} fails`, true);
+  const onShortening = ({ at, why }: WalkFailure): void =>
+    tell(`${walk.says}: step ${at + 1} fails: ${why.message}`, true);
   tell(await report(walk, { ground: simulated, ...(values.shorten ? { onShortening } : {}) }));
 }
 process.exit(0);
