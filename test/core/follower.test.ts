@@ -10,7 +10,7 @@ const own = Buffer.alloc(32, 1);
 const size = 5;
 
 /** A reader at `commit`. Its log has five leaves and the root `own`. A checkpoint is due since commit 7. */
-function reader(commit: number): FollowerHost {
+function reader(commit: number, follows = network): FollowerHost {
   const first = initialState(network);
   const state = {
     ...first,
@@ -18,7 +18,7 @@ function reader(commit: number): FollowerHost {
     log: { size, hashes: [own, own] },
   };
   return new FollowerHost({
-    network,
+    network: follows,
     verifier: signatures.verifier,
     view: { get: () => undefined, changes: () => undefined },
     recovery: {
@@ -77,6 +77,13 @@ test("an answer is accepted, is the source's fault, or proves that this reader d
   assert.deepEqual(taken(noteOf(own, [0, 1, 2])), ["state", "certified", ["s", undefined]]);
   assert.deepEqual(taken(noteOf(own, [0, 1])), [["s", "NO_QUORUM"]]);
   assert.deepEqual(taken(noteOf(Buffer.alloc(32, 2), [0, 1, 2])), ["violation"]);
+});
+
+test("a source that still has the last checkpoint of the epoch before is not blamed", () => {
+  const next = { ...network, epoch: 1, parent: { network } } as typeof network;
+  const said = (writers: readonly number[]) => deliver(reader(7, next), noteOf(own, writers));
+  assert.deepEqual(said([0, 1, 2]), { effects: [], fault: undefined });
+  assert.equal(said([0, 1]).fault, "OTHER_EPOCH");
 });
 
 test("a reader passes on only the verified lines of a note", () => {

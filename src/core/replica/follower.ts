@@ -147,10 +147,17 @@ export class FollowerHost {
     if (!taken.ok) return [{ type: "news-taken", source, fault: taken.error }];
     const noted = note === undefined ? ok([]) : this.#onCheckpoint(note);
     const effects = [...taken.value, ...(noted.ok ? noted.value : [])];
-    const fault = noted.ok ? undefined : noted.error;
+    const fault = noted.ok || this.#isOfEpochBefore(note) ? undefined : noted.error;
     if (fault?.code === "STATE_DIVERGED")
       return [{ type: "violation", detail: `${source}: ${fault.detail}` }];
     return [...effects, { type: "news-taken", source, fault }];
+  }
+
+  /** Until a new committee has certified something, honest sources offer the last checkpoint of the one before. */
+  #isOfEpochBefore(note: string | undefined): boolean {
+    const before = this.#network.parent?.network;
+    if (note === undefined || before === undefined) return false;
+    return verifyNote(note, { ...before, verifier: this.#verifier }).ok;
   }
 
   /** Compares the checkpoint at which this host stops following. It is verified: only a divergence can fail. */
