@@ -4,8 +4,15 @@ import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../sim/index.ts";
+import { EarlyFetches } from "../../src/app/client/early-fetches.ts";
+import { readAll } from "../../src/app/http/index.ts";
+import { FetchDesk } from "../../src/app/publishing/index.ts";
 import { LargeContent } from "../../src/app/replication/large-content.ts";
+import { Author } from "../../src/core/base/index.ts";
+import { readFetchRequest, signFetchRequest } from "../../src/core/mirror/index.ts";
+import { initialState } from "../../src/core/replica/index.ts";
 import { bytesOf, digestOf } from "../support/blob-rules.ts";
+import { castOf } from "../support/evidence-cast.ts";
 
 const bytes = bytesOf(1, 500_000);
 const blob = { digest: digestOf(bytes), size: bytes.length, base: undefined };
@@ -67,4 +74,59 @@ test("nobody waits for an early fetch of another size", { timeout: 20_000 }, asy
   await once(server, "request");
   await content.fetch(url, blob, 60_000);
   assert.ok(blobs.has(blob.digest));
+});
+
+const { network, verifier, signer } = castOf();
+const nameOf = (writer: number): string => network.writers[writer]?.name ?? "";
+
+test("a publisher signs only its own large files, with their true sizes", async (t) => {
+  const { url, server } = await sourceOf(t, () => undefined);
+  const alice = signer("alice");
+  const leaf = { kind: "file", digest: blob.digest, size: 5e6, executable: false } as const;
+  const record = { group: network.group, publisher: alice.publicKey, tree: "demo" } as never;
+  const plan = { changes: [{ path: "f", leaf, expect: "absent" }] } as const;
+  const early = new EarlyFetches({ record, plan, signer: alice, others: [url] });
+  t.after(() => early.stop());
+  early.received(nameOf(0), digestOf(Buffer.from("not in the update")));
+  early.received(nameOf(0), blob.digest);
+  const [request] = await once(server, "request");
+  const said = readFetchRequest(await readAll(request, 1000, "request"), verifier);
+  assert.deepEqual(said.ok && [said.value.digest, said.value.size], [blob.digest, 5e6]);
+});
+
+test("a writer fetches two files at a time for a publisher, eight in all, and none from a convict", async () => {
+  const keys = [..."abcde"].map((name) => signer(name));
+  const first = initialState(network);
+  const publishers = keys.map(({ publicKey: key }, i) => ({ key, name: `p${i}`, trees: ["demo"] }));
+  const state = {
+    ...first,
+    policy: { ...first.policy, publishers },
+    convicted: new Set([Author(3)]),
+  };
+  const running: ((isComplete: boolean) => void)[] = [];
+  const desk = new FetchDesk({
+    ...{ network, verifier, writer: { state, whyNot: undefined } },
+    nodeKey: { publicKey: network.writers[0]?.nodeKey ?? assert.fail() },
+    fetcher: { early: () => new Promise((done) => running.push(done)) },
+  });
+  const ask = async (publisher: number, from = 1): Promise<string> => {
+    const key = keys[publisher] ?? assert.fail();
+    const about = {
+      group: network.group,
+      publisher: key.publicKey,
+      tree: "demo",
+      atMs: Date.now(),
+    };
+    const said = await desk.fetch(signFetchRequest({ ...about, ...blob, from: nameOf(from) }, key));
+    return said.ok ? "done" : said.error.code;
+  };
+  assert.equal(await ask(0, 3), "BAD_REQUEST");
+  const begun = [0, 0].map((one) => ask(one));
+  assert.equal(await ask(0), "BUSY");
+  begun.push(...[1, 1, 2, 2, 3, 3].map((one) => ask(one)));
+  assert.equal(await ask(4), "BUSY");
+  for (const done of running.splice(0)) done(true);
+  assert.deepEqual(await Promise.all(begun), Array(8).fill("done"));
+  void ask(0);
+  assert.equal(running.length, 1, "the places are free again");
 });

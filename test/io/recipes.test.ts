@@ -122,6 +122,17 @@ describe("a large blob that differs little from a stored one", () => {
     assert.deepEqual(await readdir(join(directory, "blobs", "drafts")), []);
   });
 
+  test("may arrive twice at the same moment", async () => {
+    const bytes = Buffer.concat([first, bytesOf(2, 10)]);
+    const put = (by: string): Promise<boolean> =>
+      store.putLarge(
+        { digest: digestOf(bytes), size: bytes.length, offset: 0, by },
+        inPieces(bytes),
+      );
+    assert.deepEqual(await Promise.all(["a", "b", "c"].map(put)), [true, true, true]);
+    assert.ok(await isRead(bytes));
+  });
+
   test("is refused if the stored one is damaged", async () => {
     await flipByte(fileOf(first), 1_000_000, 1);
     await assert.rejects(insert(first, 9), { code: "BLOB_CORRUPT" });

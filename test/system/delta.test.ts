@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { sha256 } from "../../src/core/crypto/index.ts";
-import { signFetchOrder } from "../../src/core/mirror/index.ts";
+import { signFetchRequest } from "../../src/core/mirror/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import { type HostProcess, type Net, startNet, until } from "../support/net.ts";
 import { type Publisher, publisherOf } from "../support/publisher.ts";
@@ -130,7 +130,7 @@ describe("large files that changed in part", () => {
     const good = { group: trust.network.group, publisher: publicKey, tree: "t", atMs: Date.now() };
     const said = async (bend: object, signer = key.signer): Promise<unknown> => {
       const body = Buffer.from(
-        signFetchOrder({ ...good, digest, size, from: "w1", ...bend }, signer),
+        signFetchRequest({ ...good, digest, size, from: "w1", ...bend }, signer),
       );
       const headers = { "content-type": "application/octet-stream" };
       const url = `${net.writers[0]?.http}/.smalti/v1/fetches`;

@@ -67,6 +67,12 @@ const stories: readonly Story[] = [
     ],
   },
   {
+    says: "writers fetch during an upload, while one of them lies",
+    consensus: "dag",
+    lie: "corrupt",
+    steps: ["other writers fetch while an upload goes on"],
+  },
+  {
     says: "a split right after the end of an epoch",
     consensus: "dag",
     steps: ["publish", "end the epoch", "split the network"],

@@ -12,7 +12,7 @@ import { members } from "./members.ts";
 import type { Operation } from "./operation.ts";
 import { splits } from "./split.ts";
 import { strangers } from "./strangers.ts";
-import type { World } from "./world.ts";
+import { sameText, type World } from "./world.ts";
 
 const publisherOf = ({ net }: World): readonly string[] => ["--key", net.publisherKey];
 
@@ -85,6 +85,32 @@ export const operations = {
         await world.type("publish", await world.tree(files), "growing", ...publisherOf(world));
         world.model.files.set("growing", files);
       }
+    },
+  },
+  "other writers fetch while an upload goes on": {
+    weight: 1,
+    run: async (world, random) => {
+      const publish = async (bytes: number): Promise<void> => {
+        const files = new Map(
+          [..."abc"].map((name) => [name, `${random.next()}`.padEnd(bytes, name)]),
+        );
+        await world.type(
+          "publish",
+          await world.tree(files),
+          "early",
+          "--delete",
+          ...publisherOf(world),
+        );
+        world.model.files.set("early", files);
+      };
+      await publish(4 * 2 ** 20);
+      sameText(
+        await world.type("cat", "early/a"),
+        world.model.files.get("early")?.get("a") ?? "",
+        "early/a",
+      );
+      // Else every later step would read them again.
+      await publish(1);
     },
   },
   "append from five callers": { weight: 6, run: (world, random) => appendWith(world, 5, random) },

@@ -1,8 +1,9 @@
 import { setMaxListeners } from "node:events";
 import { type Digest, limits } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
-import { signFetchOrder, type UpdateRecord } from "../../core/mirror/index.ts";
+import { signFetchRequest, type UpdateRecord } from "../../core/mirror/index.ts";
 import { askFields } from "../http/index.ts";
+import type { Plan } from "./plan.ts";
 
 /** Smaller files are fetched quickly enough after the order, bytes. */
 const earlyBytesLeast = 4 * 1024 * 1024;
@@ -19,26 +20,39 @@ export class EarlyFetches {
   readonly #stop = new AbortController();
   /** Writer → whether it has fetched everything so far. */
   readonly #lanes: Map<string, Promise<boolean>>;
+  /** The files that are worth it. Their sizes are never the receiving writer's word: it could have any size signed. */
+  readonly #sizes = new Map<Digest, number>();
 
-  constructor(record: UpdateRecord, signer: Signer, others: readonly string[]) {
-    this.#record = record;
-    this.#signer = signer;
-    this.#lanes = new Map(others.map((writer) => [writer, Promise.resolve(true)]));
+  constructor(of: {
+    readonly record: UpdateRecord;
+    readonly plan: Pick<Plan, "changes"> & Partial<Pick<Plan, "bases">>;
+    readonly signer: Signer;
+    readonly others: readonly string[];
+  }) {
+    this.#record = of.record;
+    this.#signer = of.signer;
+    this.#lanes = new Map(of.others.map((writer) => [writer, Promise.resolve(true)]));
+    // Others find the difference to an older version only by the ordered update.
+    for (const { leaf } of of.plan.changes)
+      if (
+        leaf?.kind === "file" &&
+        leaf.size >= earlyBytesLeast &&
+        of.plan.bases?.has(leaf.digest) !== true
+      )
+        this.#sizes.set(leaf.digest, leaf.size);
     setMaxListeners(0, this.#stop.signal);
   }
 
   /** Reports a file that the writer named `from` has whole. Each other writer fetches one at a time. */
-  received(
-    from: string,
-    { digest, size }: { readonly digest: Digest; readonly size: number },
-  ): void {
-    if (size < earlyBytesLeast || from.length > limits.nameBytesMax) return;
+  received(from: string, digest: Digest): void {
+    const size = this.#sizes.get(digest);
+    if (size === undefined || from.length > limits.nameBytesMax) return;
     const fetches = async (writer: string): Promise<boolean> => {
-      const order = { ...this.#record, atMs: Date.now(), digest, size, from };
+      const request = { ...this.#record, atMs: Date.now(), digest, size, from };
       const { complete } = await askFields(`${writer}/.smalti/v1/fetches`, {
         ...{ method: "POST", patienceMs, signal: this.#stop.signal },
         headers: { "content-type": "application/octet-stream" },
-        body: signFetchOrder(order, this.#signer),
+        body: signFetchRequest(request, this.#signer),
       });
       return complete === true;
     };

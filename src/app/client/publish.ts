@@ -116,7 +116,7 @@ export async function publishChanges(options: {
   const writers = await answeringFirst(options.writers);
   const published = await throughAny(trust, writers, async (writer) => {
     const others = writers.filter((other) => other !== writer);
-    const early = new EarlyFetches(update.record, signer, others);
+    const early = new EarlyFetches({ record: update.record, plan, signer, others });
     await upload.to(writer, early).finally(() => early.stop());
     const { id } = update;
     if (source !== undefined) {

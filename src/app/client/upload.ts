@@ -33,7 +33,7 @@ export const settleMs = 120_000;
 interface Target {
   readonly writer: string;
   readonly url: string;
-  readonly onLarge: (blob: { readonly digest: Digest; readonly size: number }) => void;
+  readonly onLarge: (digest: Digest) => void;
 }
 
 /** Uploads one signed update and its content to a writer. A second writer gets all that it lacks. */
@@ -82,8 +82,8 @@ export class Upload {
       });
     }
     // Earlier releases do not say their name.
-    const onLarge: Target["onLarge"] = (blob) => {
-      if (typeof name === "string") early?.received(name, blob);
+    const onLarge: Target["onLarge"] = (digest) => {
+      if (typeof name === "string") early?.received(name, digest);
     };
     await this.#sendMissing({ url, writer, onLarge });
     await askFields(`${url}/submit`, { method: "POST" });
@@ -138,8 +138,7 @@ export class Upload {
     const large = missing.filter(({ size }) => size > limits.packedBlobBytesMax);
     await twoAtOnce(large, async (blob) => {
       await this.#sendLarge(url, blob, report);
-      // Others find the difference to an older version only by the ordered update.
-      if (!this.#bases.has(blob.digest)) onLarge(blob);
+      onLarge(blob.digest);
     });
   }
 

@@ -1,6 +1,5 @@
 import {
   type Digest,
-  type Fault,
   fail,
   flagDays,
   limits,
@@ -14,13 +13,8 @@ import {
   blobsOf,
   EncodedChanges,
   embargoRefusal,
-  hourMs,
-  hourOf,
-  type MirrorState,
-  mayWrite,
   messageKinds,
   type OutcomeCode,
-  quotaOf,
   readPolicy,
   readUpdate,
   type SignedUpdate,
@@ -32,16 +26,14 @@ import { readAll, readBulk, ServerError } from "../http/index.ts";
 import { runInSlices, SharedRoom } from "../pace/index.ts";
 import { type ChangeLists, missingBlobs, putSpliced } from "../replication/index.ts";
 import { makeRoom, type Open } from "./publish-room.ts";
+import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
 
 /** Change lists that are being received at once, in bytes: of one publisher, and of all. */
 const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };
 const storeBatchBytes = 4 * 1024 * 1024;
 
 /** What the desk needs from its writer. */
-export interface DeskWriter {
-  readonly state: MirrorState;
-  /** Why it takes nothing from others now. */
-  readonly whyNot: Fault | undefined;
+export interface DeskWriter extends RefusingWriter {
   /** Whether the update was published or refused. */
   hasOutcome(id: Digest): boolean;
   /** Submits an update whose content is all here, unless it is in the order already. Then the writer says `held`. */
@@ -301,25 +293,6 @@ export class Desk {
   }
 }
 
-/** Returns why a writer takes no content for a tree from a publisher now, if there is a reason. */
-export function publisherRefusal(
-  { whyNot, state }: Pick<DeskWriter, "whyNot" | "state">,
-  record: Parameters<typeof mayWrite>[1],
-): Result<never> | undefined {
-  if (whyNot !== undefined) return { ok: false, error: whyNot };
-  if (!mayWrite(state.policy, record, Math.max(state.tsMs, Date.now()))) {
-    const key = record.publisher.slice(0, 16);
-    return fail("NOT_PERMITTED", `the key ${key}… may not write the tree "${record.tree}"`);
-  }
-  const quota = quotaOf(state.policy, record.publisher);
-  if (isOverQuota(state, record.publisher, quota))
-    return fail(
-      "OVER_QUOTA",
-      `this publisher has used up its ${quota} updates for the hour that began at ${new Date(state.taken.hour * hourMs).toISOString()}; try again in the next hour, or ask an administrator for more: smalti publisher grant --per-hour`,
-    );
-  return undefined;
-}
-
 /** What to tell a publisher whose embargo is refused. */
 const embargoFaults: Partial<Record<OutcomeCode, readonly [code: string, detail: string]>> = {
   malformed: ["MALFORMED_EMBARGO", "the embargo is invalid, or ends more than a year from now"],
@@ -327,15 +300,6 @@ const embargoFaults: Partial<Record<OutcomeCode, readonly [code: string, detail:
   expired: ["OTHER_EPOCH", "the writers changed meanwhile; publish again"],
   refused: ["NOT_PENDING", "no such release waits for its time; see: smalti embargo ls"],
 };
-
-/**
- * Whether a publisher has used up its updates of this hour. The order's clock stands still while nothing is ordered, so
- * this host's clock counts too.
- */
-function isOverQuota({ taken, tsMs }: MirrorState, publisher: PublicKey, quota: number): boolean {
-  const hour = hourOf(Math.max(tsMs, Date.now()));
-  return taken.hour === hour && (taken.updates.get(publisher) ?? 0) >= quota;
-}
 
 /** Turns errors in a publisher's bytes into faults. Rethrows storage errors, which are not the publisher's fault. */
 async function refusing<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {

@@ -69,7 +69,7 @@ export type Kind =
   | "ready"
   | "refounding"
   | "approval"
-  | "fetch-order"
+  | "fetch-request"
   | "request"
   | "batch"
   | "vote"

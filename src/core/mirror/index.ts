@@ -60,7 +60,7 @@ export type {
   OrderedMessage,
   Writes,
 } from "./execution.ts";
-export { readFetchOrder, signFetchOrder } from "./fetch-order.ts";
+export { readFetchRequest, signFetchRequest } from "./fetch-request.ts";
 export { Holding } from "./holding.ts";
 export { liarAbout } from "./joint-evidence.ts";
 export { JointHolder, signaturesFor, type Want } from "./joint-holder.ts";

@@ -132,7 +132,7 @@ export class FileBlobStore implements BlobStore {
       isKnown ||
       new ColdIndex(this.#state).isLeaving(largeName(digest)) ||
       (isRecipe && !(await this.#large.files.hasChecksums(digest)));
-    const isSound = !isDoubtful || (await this.#large.files.isWhole(digest));
+    const isSound = !isDoubtful || (await this.#large.files.verify(digest));
     const size = isSound ? await this.#large.files.size(digest) : undefined;
     if (size === undefined) await this.#large.remove(digest);
     return size;

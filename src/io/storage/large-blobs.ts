@@ -58,7 +58,7 @@ export class LargeBlobs {
   /** Partial files that {@link put} is writing. */
   readonly #uploads = new Uploads();
   /** Blobs that are being moved to their final names. */
-  readonly #completing = new Set<Digest>();
+  readonly #completing = new Map<Digest, Promise<void>>();
 
   constructor(directory: string, cold: ColdFiles | undefined) {
     this.#directory = directory;
@@ -78,7 +78,7 @@ export class LargeBlobs {
     }
   }
 
-  /** Leaves a file that is being written. */
+  /** Removes a client's partial file, unless it is being written. */
   async removePartial(blob: Owned): Promise<void> {
     const path = this.#partialPath(blob);
     if (!this.#uploads.has(path)) await rm(path, { force: true });
@@ -258,18 +258,17 @@ export class LargeBlobs {
       const why = `the ${size} bytes received are not blob ${digest}`;
       throw new BlobError("BLOB_CORRUPT", digest, why);
     }
-    if (this.#completing.has(digest))
-      throw new BlobError("BLOB_MISSING", digest, `blob ${digest} is being completed already`);
-    this.#completing.add(digest);
-    try {
-      // Another client may have completed the blob meanwhile. A file that is not in the index is damaged or incomplete,
-      // so it is replaced.
+    // Another transfer of the same blob may have ended at the same moment.
+    while (this.#completing.has(digest)) await this.#completing.get(digest)?.catch(() => undefined);
+    const store = async (): Promise<void> => {
+      // A file that is not in the index is damaged or incomplete, so it is replaced.
       if (index.isKept()) await discard();
       else await writeOutboard(this.files.outboardPath(digest), sums).then(keep);
       index.kept();
-    } finally {
-      this.#completing.delete(digest);
-    }
+    };
+    const storing = store().finally(() => this.#completing.delete(digest));
+    this.#completing.set(digest, storing);
+    await storing;
   }
 
   async #keep(blob: PartialBlob, handle: FileHandle): Promise<void> {

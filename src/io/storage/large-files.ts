@@ -53,7 +53,7 @@ export class LargeFiles {
   }
 
   /** Whether the files have the content of their name. If so, it writes the checksums again. */
-  async isWhole(digest: Digest): Promise<boolean> {
+  async verify(digest: Digest): Promise<boolean> {
     const size = await this.size(digest);
     if (size === undefined) return false;
     const file = await this.open(digest);

@@ -25,7 +25,7 @@ import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypt
  * A publisher's word that a writer has a blob of an update whose upload goes on. It does not name the update: with its id,
  * a cheater among the other writers could disturb the upload, and with its record have it ordered as its own.
  */
-export interface FetchOrder {
+export interface FetchRequest {
   readonly group: Digest;
   readonly publisher: PublicKey;
   readonly tree: string;
@@ -37,21 +37,29 @@ export interface FetchOrder {
   readonly from: string;
 }
 
-function orderValue({ group, publisher, tree, atMs, digest: blob, size, from }: FetchOrder): Value {
+function requestValue({
+  group,
+  publisher,
+  tree,
+  atMs,
+  digest: blob,
+  size,
+  from,
+}: FetchRequest): Value {
   return [fromHex(group), fromHex(publisher), tree, atMs, fromHex(blob), size, from];
 }
 
-const signedOf = (order: FetchOrder): Uint8Array =>
-  signingBytes("fetch-order", taggedDigest("fetch-order", encode(orderValue(order))));
+const signedOf = (request: FetchRequest): Uint8Array =>
+  signingBytes("fetch-request", taggedDigest("fetch-request", encode(requestValue(request))));
 
-/** Encodes a fetch order with the signature of its publisher. */
-export function signFetchOrder(order: FetchOrder, signer: Signer): Uint8Array {
-  return encode([orderValue(order), signer.sign(signedOf(order))]);
+/** Encodes a fetch request with the signature of its publisher. */
+export function signFetchRequest(request: FetchRequest, signer: Signer): Uint8Array {
+  return encode([requestValue(request), signer.sign(signedOf(request))]);
 }
 
-const signedShape: Shape<FetchOrder & { readonly signature: Uint8Array }> = (value, what) => {
-  const [order, signature] = fields(2)(value, what);
-  const [group, publisher, tree, atMs, blob, size, from] = fields(7)(order, what);
+const signedShape: Shape<FetchRequest & { readonly signature: Uint8Array }> = (value, what) => {
+  const [request, signature] = fields(2)(value, what);
+  const [group, publisher, tree, atMs, blob, size, from] = fields(7)(request, what);
   return {
     group: digest(group, `${what}.group`),
     publisher: publicKey(publisher, `${what}.publisher`),
@@ -64,12 +72,12 @@ const signedShape: Shape<FetchOrder & { readonly signature: Uint8Array }> = (val
   };
 };
 
-/** Reads and verifies a fetch order by any key; the policy says whose counts. Faults: MALFORMED_*, BAD_SIGNATURE. */
-export function readFetchOrder(wire: Uint8Array, verifier: Verifier): Result<FetchOrder> {
-  const said = read(wire, signedShape, "order");
+/** Reads and verifies a fetch request by any key; the policy says whose counts. Faults: MALFORMED_*, BAD_SIGNATURE. */
+export function readFetchRequest(wire: Uint8Array, verifier: Verifier): Result<FetchRequest> {
+  const said = read(wire, signedShape, "request");
   if (!said.ok) return said;
-  const { signature, ...order } = said.value;
-  return verifier.verify(order.publisher, signedOf(order), signature)
-    ? ok(order)
-    : fail("BAD_SIGNATURE", "the order is not signed by its publisher");
+  const { signature, ...request } = said.value;
+  return verifier.verify(request.publisher, signedOf(request), signature)
+    ? ok(request)
+    : fail("BAD_SIGNATURE", "the request is not signed by its publisher");
 }
