@@ -42,7 +42,7 @@ test("an early fetch from a cheater neither delays nor spoils the one from an ho
   honest.server.on("request", ({ headers }) => assert.equal(headers.range, undefined));
   const { blobs, content } = host();
   await content.early(short.url, { ...blob, by: "short" }, 60_000);
-  assert.equal(await blobs.partialSize(blob.digest, "short"), 0);
+  assert.equal(await blobs.partialSize(blob.digest, `shortsize${blob.size}`), 0);
   content.early(hanging.url, { ...blob, by: "hanging" }, 60_000).catch(() => undefined);
   await once(hanging.server, "request");
   await content.fetch(honest.url, blob, 60_000);
@@ -74,6 +74,27 @@ test("nobody waits for an early fetch of another size", { timeout: 20_000 }, asy
   await once(server, "request");
   await content.fetch(url, blob, 60_000);
   assert.ok(blobs.has(blob.digest));
+});
+
+test("an early fetch that fails says nothing about the source", async (t) => {
+  let asked = 0;
+  const { url } = await sourceOf(t, (_, response) => {
+    if (asked++ === 0) response.writeHead(503).end();
+    else response.end(bytes);
+  });
+  const { blobs, content } = host();
+  const early = assert.rejects(content.early(url, { ...blob, by: "p" }, 5000));
+  await Promise.all([early, content.fetch(url, blob, 5000)]);
+  assert.ok(blobs.has(blob.digest));
+});
+
+test("early fetches of one blob with two sizes have two partial files", async (t) => {
+  const { url } = await sourceOf(t, (_, response) => void response.end(bytes.subarray(1)));
+  const { blobs, content } = host();
+  const put = t.mock.method(blobs, "putLarge");
+  const sizes = [blob.size, blob.size + 1];
+  await Promise.all(sizes.map((size) => content.early(url, { ...blob, size, by: "p" }, 5000)));
+  assert.equal(new Set(put.mock.calls.map(({ arguments: [one] }) => one?.by)).size, 2);
 });
 
 const { network, verifier, signer } = castOf();

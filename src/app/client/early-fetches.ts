@@ -32,7 +32,7 @@ export class EarlyFetches {
     this.#record = of.record;
     this.#signer = of.signer;
     this.#lanes = new Map(of.others.map((writer) => [writer, Promise.resolve(true)]));
-    // Others find the difference to an older version only by the ordered update.
+    // A changed file is left out: after the order, writers fetch only its difference.
     for (const { leaf } of of.plan.changes)
       if (
         leaf?.kind === "file" &&

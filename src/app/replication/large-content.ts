@@ -57,7 +57,7 @@ export class LargeContent {
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
   async fetch(source: string, blob: Large, patienceMs: number): Promise<void> {
-    await this.#early.get(nameOf(source, blob));
+    await this.#early.get(nameOf(source, blob))?.catch(() => undefined);
     return this.#alone(blob.digest, () => this.#load(source, blob, patienceMs));
   }
 
@@ -74,14 +74,18 @@ export class LargeContent {
     const running = this.#early.get(name);
     if (running !== undefined) return running;
     if (this.#blobs.has(blob.digest) || this.#coming.has(blob.digest)) return;
-    const coming = this.#load(source, { ...blob, base: undefined }, patienceMs);
+    // No two transfers share a partial file: one that ends would remove that of the other.
+    const own = { ...blob, base: undefined, by: `${blob.by}size${blob.size}` };
+    const load = async (): Promise<void> => {
+      try {
+        await this.#load(source, own, patienceMs);
+      } finally {
+        await this.#blobs.removePartial(own);
+      }
+    };
+    const coming = load().finally(() => this.#early.delete(name));
     this.#early.set(name, coming);
-    try {
-      await coming;
-    } finally {
-      this.#early.delete(name);
-      await this.#blobs.removePartial(blob);
-    }
+    await coming;
   }
 
   /** Fetches a blob only if the source has all of it, and it differs little from its base. */

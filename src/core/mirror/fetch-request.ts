@@ -25,7 +25,7 @@ import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypt
  * A publisher's word that a writer has a blob of an update whose upload goes on. It does not name the update: with its id,
  * a cheater among the other writers could disturb the upload, and with its record have it ordered as its own.
  */
-export interface FetchRequest {
+export interface EarlyFetchRequest {
   readonly group: Digest;
   readonly publisher: PublicKey;
   readonly tree: string;
@@ -45,19 +45,22 @@ function requestValue({
   digest: blob,
   size,
   from,
-}: FetchRequest): Value {
+}: EarlyFetchRequest): Value {
   return [fromHex(group), fromHex(publisher), tree, atMs, fromHex(blob), size, from];
 }
 
-const signedOf = (request: FetchRequest): Uint8Array =>
+const signedOf = (request: EarlyFetchRequest): Uint8Array =>
   signingBytes("fetch-request", taggedDigest("fetch-request", encode(requestValue(request))));
 
 /** Encodes a fetch request with the signature of its publisher. */
-export function signFetchRequest(request: FetchRequest, signer: Signer): Uint8Array {
+export function signFetchRequest(request: EarlyFetchRequest, signer: Signer): Uint8Array {
   return encode([requestValue(request), signer.sign(signedOf(request))]);
 }
 
-const signedShape: Shape<FetchRequest & { readonly signature: Uint8Array }> = (value, what) => {
+const signedShape: Shape<EarlyFetchRequest & { readonly signature: Uint8Array }> = (
+  value,
+  what,
+) => {
   const [request, signature] = fields(2)(value, what);
   const [group, publisher, tree, atMs, blob, size, from] = fields(7)(request, what);
   return {
@@ -73,7 +76,7 @@ const signedShape: Shape<FetchRequest & { readonly signature: Uint8Array }> = (v
 };
 
 /** Reads and verifies a fetch request by any key; the policy says whose counts. Faults: MALFORMED_*, BAD_SIGNATURE. */
-export function readFetchRequest(wire: Uint8Array, verifier: Verifier): Result<FetchRequest> {
+export function readFetchRequest(wire: Uint8Array, verifier: Verifier): Result<EarlyFetchRequest> {
   const said = read(wire, signedShape, "request");
   if (!said.ok) return said;
   const { signature, ...request } = said.value;
