@@ -41,7 +41,7 @@ export class SimBlobStore implements BlobStore {
   ): Promise<boolean> {
     if (this.has(digest)) return true;
     const name = `${digest}.${by}`;
-    const before = this.#partial.get(name) ?? new Uint8Array(0);
+    const before = this.#partial.get(name)?.subarray(0, size) ?? new Uint8Array(0);
     if (offset > before.length) throw new Error(`only ${before.length} bytes are there`);
     const pieces = [before.subarray(0, offset)];
     for await (const piece of content) pieces.push(Uint8Array.from(piece));

@@ -2,14 +2,16 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
+import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../sim/index.ts";
 import { EarlyFetches } from "../../src/app/client/early-fetches.ts";
 import { readAll } from "../../src/app/http/index.ts";
 import { FetchDesk } from "../../src/app/publishing/index.ts";
+import { ContentFetcher } from "../../src/app/replication/content.ts";
 import { LargeContent } from "../../src/app/replication/large-content.ts";
-import { Author } from "../../src/core/base/index.ts";
-import { readFetchRequest, signFetchRequest } from "../../src/core/mirror/index.ts";
+import { Author, CodedError } from "../../src/core/base/index.ts";
+import { encodeChanges, readFetchRequest, signFetchRequest } from "../../src/core/mirror/index.ts";
 import { initialState } from "../../src/core/replica/index.ts";
 import { bytesOf, digestOf } from "../support/blob-rules.ts";
 import { castOf } from "../support/evidence-cast.ts";
@@ -27,10 +29,12 @@ async function sourceOf(t: TestContext, answer: RequestListener) {
   return { server, url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` };
 }
 
+const log = { debug: () => undefined } as never;
+const onBytes = (): void => undefined;
+
 function host(): { blobs: SimBlobStore; content: LargeContent } {
   const [blobs, { signal }] = [new SimBlobStore(), new AbortController()];
-  const log = { debug: () => undefined } as never;
-  return { blobs, content: new LargeContent({ blobs, log, signal, onBytes: () => undefined }) };
+  return { blobs, content: new LargeContent({ blobs, log, signal, onBytes }) };
 }
 
 test("an early fetch from a cheater neither delays nor spoils the one from an honest writer", {
@@ -86,6 +90,41 @@ test("an early fetch that fails says nothing about the source", async (t) => {
   const early = assert.rejects(content.early(url, { ...blob, by: "p" }, 5000));
   await Promise.all([early, content.fetch(url, blob, 5000)]);
   assert.ok(blobs.has(blob.digest));
+});
+
+test("a source that was too slow for an early fetch gets no second turn", async (t) => {
+  const { url } = await sourceOf(t, (_, response) => void response.end(bytes));
+  const { blobs, content } = host();
+  const put = t.mock.method(blobs, "putLarge", () =>
+    Promise.reject(new CodedError("TOO_SLOW", "")),
+  );
+  const both = [content.early(url, { ...blob, by: "p" }, 5000), content.fetch(url, blob, 5000)];
+  await Promise.all(both.map((one) => assert.rejects(one, { code: "TOO_SLOW" })));
+  assert.equal(put.mock.callCount(), 1);
+});
+
+test("a source cannot skip bytes by a range that nobody asked for", async (t) => {
+  const { url } = await sourceOf(t, (_, response) => void response.writeHead(206).end(bytes));
+  const { blobs, content } = host();
+  await blobs.putPart({ digest: blob.digest, offset: 0 }, [Buffer.alloc(blob.size + 1)]);
+  await content.fetch(url, blob, 5000);
+  assert.ok(blobs.has(blob.digest));
+});
+
+test("an update with a wrong size is not complete, although its blob arrives meanwhile", async (t) => {
+  const { blobs } = host();
+  const leaf = { kind: "file", ...blob, size: blob.size + 7, executable: false } as const;
+  const changes = [{ path: "f", leaf, expect: "absent" }] as const;
+  const list = encodeChanges({ tree: "t", baseHeight: 0, changes });
+  const ref = { digest: digestOf(list), bytes: list.length };
+  await blobs.putSmall([{ digest: ref.digest, bytes: list }]);
+  const liar = await sourceOf(t, (_, response) => {
+    void blobs.putLarge({ ...blob, offset: 0 }, Readable.from([bytes])).then(() => response.end());
+  });
+  const fetcher = new ContentFetcher({ blobs, log, sources: () => [liar.url], onBytes });
+  await assert.rejects(fetcher.ensure(ref), { name: "WrongSizeError" });
+  const parted = { ...leaf, chunks: ref.digest };
+  assert.equal(await fetcher.arriving.finish(parted), false);
 });
 
 test("early fetches of one blob with two sizes have two partial files", async (t) => {

@@ -34,6 +34,15 @@ describe("one HTTP exchange", () => {
     await once(server, "close");
   });
 
+  test("an error whose text never ends is an error with its status", { timeout: 20_000 }, () => {
+    answer = (_, response) => {
+      response.writeHead(500);
+      const dripping = setInterval(() => response.write("x"), 20);
+      response.once("close", () => clearInterval(dripping));
+    };
+    return assert.rejects(ask(url(), { patienceMs }), { name: "ServerError", status: 500 });
+  });
+
   test("a stream may send each piece from the same memory, and a lent piece is freed", async () => {
     const sent = randomBytes(24 << 20);
     const pieces: Uint8Array[] = [];

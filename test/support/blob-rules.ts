@@ -81,6 +81,12 @@ export const blobRules: Readonly<Record<string, (world: BlobWorld) => Promise<vo
     assert.equal(await store.putLarge({ ...whole, offset: 300_001 }, inPieces(rest)), true);
     assert.ok(Buffer.from(await store.read(whole.digest)).equals(large));
   },
+  "a blob is stored with no other size than its own": async ({ store }) => {
+    assert.equal(await store.putLarge({ ...whole, size: whole.size + 1 }, inPieces(large)), false);
+    const shorter = { ...whole, size: 200_000, offset: whole.size };
+    await assert.rejects(store.putLarge(shorter, inPieces(new Uint8Array(0))));
+    assert.equal(store.has(whole.digest), false);
+  },
   "many blobs are read at once, listed, and summed in chunks": async ({ store, settle }) => {
     const blobs = Array.from({ length: 50 }, (_, i) => bytesOf(i + 10, 9000 + i));
     await store.putSmall(blobs.map((bytes) => ({ digest: digestOf(bytes), bytes })));

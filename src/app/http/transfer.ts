@@ -49,11 +49,26 @@ export async function ask(url: string, options: Ask = {}): Promise<Answer> {
     mayBeInside: options.reach?.(url) ?? true,
   });
   if (response.statusCode >= 200 && response.statusCode < 300) return response;
-  const text = await readAll(response.body, limits.requestBytesMax, url).then((bytes) =>
-    bytes.toString(),
-  );
+  const text = await textOf(response, url, 2 * (options.patienceMs || stallMs));
   const { code, message } = errorOf(text);
   throw new ServerError(url, response.statusCode, code, message ?? `HTTP ${response.statusCode}`);
+}
+
+/** Reads the text of an error. If that takes longer than `ms`, it has none: a server could drip it for days. */
+async function textOf({ body }: Answer, url: string, ms: number): Promise<string> {
+  let isLate = false;
+  const timer = setTimeout(() => {
+    isLate = true;
+    body.destroy();
+  }, ms);
+  try {
+    return (await readAll(body, limits.requestBytesMax, url)).toString();
+  } catch (error) {
+    if (isLate) return "";
+    throw error;
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 function errorOf(text: string): { readonly code: string; readonly message: string | undefined } {

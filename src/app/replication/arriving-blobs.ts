@@ -182,12 +182,13 @@ export class ArrivingBlobs {
    */
   async finish(blob: Parted): Promise<boolean> {
     const { digest, size } = blob;
-    if (this.#blobs.has(digest)) return true;
+    if (this.#blobs.has(digest)) return this.#blobs.size(digest) === size;
     const known = this.#known.get(digest);
     if (known?.claim !== claimOf(blob) || !known.isWhole) return false;
     try {
       const nothing = Readable.from([]);
-      return await this.#blobs.putLarge({ digest, size, offset: size, by }, nothing);
+      await this.#blobs.putLarge({ digest, size, offset: size, by }, nothing);
+      return this.#blobs.size(digest) === size;
     } catch (error) {
       if (!(error instanceof BlobError)) throw error;
       // Any other code does not blame the publisher: another request may be completing the same blob.

@@ -380,7 +380,7 @@ export class ContentFetcher {
       await twoAtOnce(large, async ([digest, size]) => {
         const blob = { digest, size, base: bases.get(digest) };
         await this.#large.fetch(source, blob, fetch.patienceMs);
-        if (this.#blobs.has(digest)) missing.delete(digest);
+        if (this.#blobs.size(digest) === size) missing.delete(digest);
       });
       this.#late.delivered(source);
       return true;

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
-import type { Digest } from "../../core/base/index.ts";
+import { CodedError, type Digest } from "../../core/base/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
 import { askSums, overlapOf, type ReadLocal, steadily } from "../client/index.ts";
 import { ask, lent, type Reach, ServerError } from "../http/index.ts";
@@ -57,7 +57,10 @@ export class LargeContent {
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
   async fetch(source: string, blob: Large, patienceMs: number): Promise<void> {
-    await this.#early.get(nameOf(source, blob))?.catch(() => undefined);
+    await this.#early.get(nameOf(source, blob))?.catch((error: unknown) => {
+      // A source that drips would take as long again.
+      if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
+    });
     return this.#alone(blob.digest, () => this.#load(source, blob, patienceMs));
   }
 
@@ -182,7 +185,7 @@ export class LargeContent {
       reach: this.#reach,
       ...(patienceMs === undefined ? {} : { patienceMs }),
     });
-    return { body, from: statusCode === 206 ? start : 0 };
+    return { body, from: isPart && statusCode === 206 ? start : 0 };
   }
 }
 

@@ -231,7 +231,8 @@ export class LargeBlobs {
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
     const handle = await open(path, flags, 0o600);
     try {
-      const present = (await handle.stat()).size;
+      // An earlier transfer may have stated a larger size. Bytes beyond this one would be hashed, and then cut off.
+      const present = Math.min(size, (await handle.stat()).size);
       if (offset > present) {
         const why = `only ${present} bytes of blob ${digest} are here, not ${offset}`;
         throw new BlobError("BLOB_MISSING", digest, why);
