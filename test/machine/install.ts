@@ -1,6 +1,7 @@
 // Import this first: it replaces the platform of this process, for all code that is loaded afterwards.
 import { replaceFiles } from "./files.ts";
 import { replaceProcess } from "./process.ts";
+import { rememberSignatures } from "./signatures.ts";
 import { replaceNetwork } from "./sockets.ts";
 import { replaceTime } from "./time.ts";
 
@@ -8,3 +9,4 @@ replaceTime();
 replaceFiles();
 replaceNetwork();
 replaceProcess();
+rememberSignatures();
