@@ -1,10 +1,11 @@
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { type EpochTrust, MarkFile } from "../app/client/index.ts";
 import { loadConfig } from "../app/config/index.ts";
 import { algorithms, ConfigError } from "../app/genesis/index.ts";
-import { askBytes, askJson, ServerError } from "../app/http/index.ts";
+import { askBytes, askFields, askJson, ServerError } from "../app/http/index.ts";
 import { CodedError, limits } from "../core/base/index.ts";
 import { bytes, exactBytes, fields, list, natural, read, text } from "../core/codec/index.ts";
 import {
@@ -106,6 +107,8 @@ async function refound(files: readonly string[], options: RefoundOptions): Promi
   );
   await writeFile(file, wire);
   const told = missing > 0 ? [] : await announce(wire, trust, options);
+  const { network: anew } = said.value;
+  const isOrdering = anew !== undefined && options.althoughAlive !== true && (await takeOver(anew));
   if (options.output === "json") return sayJson({ file, missing, told });
   tellLoss(said.value.refounding, trust.network);
   if (missing > 0)
@@ -113,7 +116,45 @@ async function refound(files: readonly string[], options: RefoundOptions): Promi
       `${file} lacks ${missing} signature${missing === 1 ? "" : "s"}: smalti epoch refound --sign FILE --sign-with KEY`,
     );
   for (const { server, says } of told) say(`${server}: ${says}`);
-  say("next: start the new writers; once they order, run: smalti member rotate-keys");
+  say(
+    isOrdering
+      ? "the new writers order; next: smalti member rotate-keys"
+      : "next: start the new writers; once they order, run: smalti member rotate-keys",
+  );
+}
+
+/** Time to wait until the new writers sign, and between two looks, milliseconds. */
+const takeOverMs = { longest: 20_000, pause: 300 };
+
+/**
+ * Waits until the new writers that run have learnt of the refounding from their sources: commands that follow expect
+ * them to sign. Returns whether a quorum does.
+ */
+async function takeOver(network: Network): Promise<boolean> {
+  for (const startedMs = performance.now(); ; await sleep(takeOverMs.pause)) {
+    const { answering, signing } = await rollCall(network);
+    const isOver = performance.now() > startedMs + takeOverMs.longest;
+    if (isOver || answering < network.quorum || signing.length === answering)
+      return signing.length >= network.quorum;
+  }
+}
+
+/** Asks the writers of an epoch whether they sign in it. Returns how many answer, and the names of those that do sign. */
+async function rollCall({
+  writers,
+  epoch,
+}: Network): Promise<{ readonly answering: number; readonly signing: readonly string[] }> {
+  const answers = await Promise.all(
+    writers.map(({ http }) =>
+      askFields(`${http}/.smalti/status.json`, { patienceMs: 3000 }).catch(() => undefined),
+    ),
+  );
+  const signs = (i: number): boolean =>
+    answers[i]?.["epoch"] === epoch && answers[i]["isSigning"] === true;
+  return {
+    answering: answers.filter((answer) => answer !== undefined).length,
+    signing: writers.flatMap(({ name }, i) => (signs(i) ? [name] : [])),
+  };
 }
 
 /** Warns of updates that may be lost. */
@@ -267,26 +308,12 @@ async function drafted(
 }
 
 /** Throws NOT_LOST if a quorum of the committee answers and signs. */
-async function refuseAlive({ writers, quorum, epoch }: Network): Promise<void> {
-  const answers = await Promise.allSettled(
-    writers.map(({ http }) =>
-      askJson<{ epoch?: unknown; isSigning?: unknown }>(`${http}/.smalti/status.json`, {
-        patienceMs: 3000,
-      }),
-    ),
-  );
-  const alive = writers.filter((_, i) => {
-    const answer = answers[i];
-    return (
-      answer?.status === "fulfilled" &&
-      answer.value.epoch === epoch &&
-      answer.value.isSigning === true
-    );
-  });
-  if (alive.length < quorum) return;
+async function refuseAlive(network: Network): Promise<void> {
+  const { signing } = await rollCall(network);
+  if (signing.length < network.quorum) return;
   throw new CodedError(
     "NOT_LOST",
-    `${alive.map(({ name }) => name).join(", ")} answer and sign: that is a quorum, so the committee is not lost; replace the others with smalti member replace, then smalti epoch end`,
+    `${signing.join(", ")} answer and sign: that is a quorum, so the committee is not lost; replace the others with smalti member replace, then smalti epoch end`,
   );
 }
 

@@ -70,10 +70,11 @@ describe("a network that lost all four writers, but has two readers", () => {
       said.stderr,
       /Updates that it acknowledged later are lost unless a server that was asked has them/,
     );
-    await inEpoch([...joined.map(({ host }) => host), ...net.readers], 1);
+    assert.match(said.stdout, /the new writers order/);
+    for (const { host } of joined) assert.equal((await host.status()).isSigning, true);
+    await inEpoch(net.readers, 1);
     const writer = joined[0]?.host;
     assert.ok(writer !== undefined);
-    await until(async () => (await writer.status()).isSigning === true, 20_000, "the writer signs");
     const key = ["--key", net.testnet.publisherKey];
     await net.must("publish", join(net.directory, "keys"), "after", ...key, "--from", writer.http);
     await until(
