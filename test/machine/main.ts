@@ -3,6 +3,7 @@
 // --first: the first seed, or the number of the first walk that once failed.
 import "./install.ts";
 import { parseArgs } from "node:util";
+import { verbModules } from "../../src/cli/verbs.ts";
 import { past } from "../walk/past.ts";
 import { report, type Walk, type WalkFailure, walkOf } from "../walk/walk.ts";
 import type { Outcome } from "../walk/walks.ts";
@@ -20,22 +21,27 @@ const { values } = parseArgs({
   },
 });
 
-function* chosen(): Generator<Walk> {
+function* chosen(): Generator<readonly [number, Walk]> {
   const [first, every, count] = [Number(values.first), Number(values.every), Number(values.count)];
   for (let i = 0; i < count; i++) {
     const number = first + i * every;
     const walk = values.past ? past[number - 1] : walkOf(number, Number(values.steps));
     if (walk === undefined) return;
-    yield walk;
+    yield [number, walk];
   }
 }
 
-let taken = 0;
-for (const walk of chosen()) {
-  // Modules keep some state from one walk to the next, so only the same walks in the same order repeat a failure.
-  const { steps, first, every } = values;
-  const same = `--steps=${steps} --first=${first} --every=${every} --count=${++taken}`;
-  const repeat = `npm run build && node dist/test/machine/main.js ${values.past ? "--past " : ""}${same}`;
+// Loading a module takes real time, in which the simulated one would go on.
+await Promise.all([
+  ...verbModules.map(({ load }) => load()),
+  import("../../src/app/import/index.ts"),
+  import("../../src/cli/failure.ts"),
+  import("../../testing/faults/index.ts"),
+]);
+
+for (const [number, walk] of chosen()) {
+  const which = values.past ? "--past" : `--steps=${values.steps}`;
+  const repeat = `npm run build && node dist/test/machine/main.js ${which} --first=${number} --count=1`;
   const tell = (said: string | undefined, isShortening = false): void => {
     const outcome: Outcome = {
       says: walk.says,

@@ -278,7 +278,10 @@ interface Place {
 }
 const stopTimer = clearInterval;
 
-/** Ends the timer of the real machine with which Node looks for slow requests: it would keep the server in memory. */
+/**
+ * Ends the timer of the real machine with which Node looks for slow requests. It would close connections at moments that
+ * no seed decides, and keep the server in memory.
+ */
 function stopWatching(server: net.Server): void {
   const name = Object.getOwnPropertySymbols(server).find(
     ({ description }) => description === "http.server.connectionsCheckingInterval",
@@ -306,10 +309,7 @@ function listen(this: net.Server, ...given: PlaceArgument[]): net.Server {
     if (listeners.has(place))
       return void server.emit("error", broken("EADDRINUSE", `listen ${place}:`));
     listeners.set(place, { server, life: who });
-    const release = who.atEnd(() => {
-      listeners.delete(place);
-      stopWatching(server);
-    });
+    const release = who.atEnd(() => void listeners.delete(place));
     server._handle = {
       getsockname: (into: object) => {
         Object.assign(into, { address: "127.0.0.1", port: Number(place), family: "IPv4" });
@@ -323,6 +323,7 @@ function listen(this: net.Server, ...given: PlaceArgument[]): net.Server {
       unref: () => undefined,
     };
     server.emit("listening");
+    stopWatching(server);
   });
   return this;
 }

@@ -26,6 +26,15 @@ test(`random walks over what people do, in simulated time: ${seeds} seeds`, unle
   return hold([share(1), share(2)], seeds);
 });
 
+test("a seed gives the same walk, whatever its process has done before", whenAll, async () => {
+  const second = ["--steps=12", "--first=8", "--count=2"];
+  const alone = ["--steps=12", "--first=9", "--count=1"];
+  const ends = new Set<string>();
+  for await (const { says, simulatedMs, events } of walks([second, alone]))
+    if (says === "seed 9") ends.add(`${events} events in ${simulatedMs} ms`);
+  assert.equal(ends.size, 1, [...ends].join(", "));
+});
+
 const longest = 3;
 
 test("walks that once failed", unlessAll, () => {
