@@ -2,9 +2,17 @@
 // cases), or `check` (types, lint, edges and unit tests).
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { basename, delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
@@ -66,12 +74,14 @@ const env = {
 /** Installs the binary of a Node, as the registry has it, and returns its path. */
 function nodeOf(version) {
   const into = join(work, `node-${version}`);
+  const program = join(into, "node_modules", "node", "bin", "node");
+  if (existsSync(program)) return program;
   const name = `node-${process.platform}-${process.arch}@${version}`;
   const quiet = ["--no-audit", "--no-fund", "--loglevel=error"];
   spawnSync("npm", ["install", "--prefix", into, ...quiet, `node@npm:${name}`], {
     stdio: "inherit",
   });
-  return join(into, "node_modules", "node", "bin", "node");
+  return program;
 }
 
 /** Files that take longest, in this order. They start first, so that at the end no processor waits for one of them. */
@@ -143,7 +153,7 @@ function flagsOf(program) {
 let runs = 0;
 
 /** Runs test files. Returns how many tests passed and failed, and the files with failures. `say` gets the output. */
-async function run(files, { program, scope, concurrency, say, flags = flagsOf(program) }) {
+async function run(files, { program, scope, concurrency, say, more, flags = flagsOf(program) }) {
   const summary = join(work, `summary-${runs++}.json`);
   const reporters = ["--test-reporter=spec", "--test-reporter-destination=stdout"];
   reporters.push(
@@ -158,7 +168,7 @@ async function run(files, { program, scope, concurrency, say, flags = flagsOf(pr
   const child = spawn(program, args, {
     cwd: root,
     stdio: ["ignore", "pipe", "pipe"],
-    env: { ...env, SMALTI_TESTS: scope },
+    env: { ...env, ...more, PATH: dirname(program) + delimiter + env.PATH, SMALTI_TESTS: scope },
   });
   for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", say);
   const [status] = await once(child, "close");
@@ -205,7 +215,7 @@ async function suiteTo(say, [title, files, options = {}]) {
   // One more than processors, since most tests also wait.
   const most = Math.min(8, availableParallelism() + 1);
   const how = {
-    program: process.execPath,
+    program: usualNode,
     scope: env.SMALTI_TESTS,
     concurrency: most,
     say,
@@ -241,12 +251,16 @@ const long =
 /** Tests that kill hosts, fill or damage their disks, or look at the clock. They do not run among many others. */
 const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.test\.js$/;
 
-/** Long computations in virtual time, which ask nothing of Node. `npm run test:all` does not repeat them on the newest. */
+/** Long computations in virtual time, which ask nothing of Node. `npm run test:all` does not repeat them on the oldest. */
 const computing =
   /\/(agreeing|conformance|dag-order|faulty-leader|joint-key|listener|pbft|register-attacks)\.test\.js$/;
 
 /** The ends of the range that `engines` promises. */
 const [oldestNode, newestNode] = ["20.19.0", "26"];
+/** `npm test` has run on the Node at hand. What it leaves out runs on the newest, which takes a quarter less time. */
+const usualNode = what === "all" ? nodeOf(newestNode) : process.execPath;
+/** Hundreds of processes load the same code. Newer Nodes can keep it compiled. */
+const manyProcesses = { more: { NODE_COMPILE_CACHE: join(work, "compiled") } };
 
 const small = ["src", "test/core", "test/io"].flatMap(testFiles);
 const simulated = testFiles("test/sim");
@@ -288,44 +302,53 @@ if (!isQuick)
       args: ["--emit", "none"],
     },
   );
-const packaged = ["the package, installed", testFiles("test/package")];
-// `npm test` runs them on the Node at hand.
+const packaged = [
+  "the package, installed",
+  testFiles("test/package"),
+  { program: process.execPath },
+];
 if (what === "all")
   await sideBySide(
-    [
-      `unit tests with more cases, on Node ${oldestNode}`,
-      included(small),
-      { program: nodeOf(oldestNode), concurrency: 2 },
-    ],
+    ["unit tests with more cases", included(small), { concurrency: 2 }],
     // It waits for downloads much of the time.
     packaged,
   );
 else await suite("unit tests, properties, figures", included(small));
 if (what !== "check") await suite("a simulated world", included(simulated), { flags: [] });
 if (what === "quick")
-  await suite("one story over real processes, and real, unmodified clients", [
-    ...testFiles("test/walk"),
-    ...testFiles("test/story"),
-    "dist/test/clients/clients.test.js",
-  ]);
+  await suite(
+    "one story over real processes, and real, unmodified clients",
+    [...testFiles("test/walk"), ...testFiles("test/story"), "dist/test/clients/clients.test.js"],
+    manyProcesses,
+  );
 if (!isQuick) {
   const system = testFiles("test/system").filter((file) => what === "long" || !long.test(file));
-  await suite("real processes, sockets and disks; real, unmodified clients", [
-    ...testFiles("test/clients"),
-    ...testFiles("test/walk"),
-    ...system.filter((file) => !killing.test(file)),
-  ]);
+  await suite(
+    "real processes, sockets and disks; real, unmodified clients",
+    [
+      ...testFiles("test/clients"),
+      ...testFiles("test/walk"),
+      ...system.filter((file) => !killing.test(file)),
+    ],
+    manyProcesses,
+  );
   const quick = small.filter((file) => !isSlow(file) && (what === "long" || !computing.test(file)));
-  const versions = (what === "all" ? [newestNode] : [oldestNode, newestNode]).map((version) => [
+  // The newest has run those that draw cases. The core is pure: `npm test` has run it, perhaps on the oldest V8.
+  const isOld = process.versions.node.split(".")[0] === oldestNode.split(".")[0];
+  const but = (isDone) => quick.filter((file) => what === "long" || !isDone(file));
+  const versions = [
+    [oldestNode, but((file) => isOld && file.includes("/test/core/"))],
+    [newestNode, but(draws)],
+  ].map(([version, files]) => [
     `unit tests on Node ${version}`,
-    quick,
+    files,
     { program: nodeOf(version), scope: "quick", concurrency: 2 },
   ]);
   await sideBySide(
     [
       "real processes that die, lose and lag",
       system.filter((file) => killing.test(file)),
-      { concurrency: 2 },
+      { concurrency: 2, ...manyProcesses },
     ],
     ...versions,
   );
