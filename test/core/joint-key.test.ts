@@ -4,9 +4,11 @@ import { encodeEvidence, judge } from "../../src/core/accountability/index.ts";
 import { Author, type Digest, defined, type PublicKey } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import {
+  type Change,
   changesDigest,
   DirectoryStore,
   encodeChanges,
+  fingerprint,
   type Leaf,
   leavesOf,
   lookup,
@@ -21,6 +23,7 @@ import {
   writeRule,
 } from "../../src/core/mirror/index.ts";
 import { JointWorld, jointLies, lying, timeUp, verifier, Writer } from "../support/joint-world.ts";
+import { draws } from "../support/scope.ts";
 
 function founded(n = 4, seed = 1): JointWorld {
   const world = new JointWorld(n, seed);
@@ -86,7 +89,7 @@ describe("a joint key", () => {
 
   for (const [name, twist] of Object.entries(jointLies))
     it(`is made, used and handed over while a writer ${name}`, () => {
-      for (let seed = 1; seed <= 3; seed++) {
+      for (let seed = 1; seed <= draws(1, 3, 3); seed++) {
         const world = new JointWorld(4, seed);
         const liar = defined(world.writers[seed % 4], "writer");
         liar.lie = lying(twist, world);
@@ -262,12 +265,8 @@ describe("an update with files that the writers sign", () => {
     return [...leavesOf(directories, found.root)].map(({ path }) => path);
   };
 
-  it("waits for its signatures, and appears with them", () => {
-    const { world, id } = waiting();
-    assert.deepEqual(filesOf(world), []);
-    const changes = ["Release", "InRelease"].map(
-      (name) => ({ path: `dists/stable/${name}`, leaf: leafOf(name), expect: "anything" }) as const,
-    );
+  /** Has the writers sign an update, with these changes. */
+  function signWith(world: JointWorld, id: Digest, changes: readonly Change[]): void {
     const bytes = encodeChanges({ tree: "debian", baseHeight: 0, changes });
     const digest = changesDigest(bytes);
     world.lists.set(digest, bytes);
@@ -277,8 +276,39 @@ describe("an update with files that the writers sign", () => {
       source: { kind: signedSource, url: id, observers: 0 },
     });
     world.talk([{ key: "archive", wanted: { kind: "update", body } }]);
+  }
+
+  it("waits for its signatures, and appears with them", () => {
+    const { world, id } = waiting();
+    assert.deepEqual(filesOf(world), []);
+    const changes = ["Release", "InRelease"].map(
+      (name) => ({ path: `dists/stable/${name}`, leaf: leafOf(name), expect: "anything" }) as const,
+    );
+    signWith(world, id, changes);
     assert.deepEqual(filesOf(world), changes.map(({ path }) => path).sort());
     assert.equal(world.state.pending.size, 0);
+  });
+
+  it("is signed anew if the writers expected another signature, but not if the publisher did", () => {
+    const { world, id } = waiting();
+    const [path, release] = ["dists/stable/InRelease", "dists/stable/Release"];
+    const both = [path, release].map(
+      (path) => ({ path, leaf: leafOf(path), expect: "anything" }) as const,
+    );
+    signWith(world, id, both);
+    const removal = { path: release, leaf: undefined, expect: "anything" } as const;
+    const outdated = { path, leaf: undefined, expect: fingerprint(leafOf("of yesterday")) };
+    const deleting = (...changes: readonly Change[]): Digest => {
+      const update = world.update("debian", changes);
+      world.publish(update);
+      signWith(world, update.id, [outdated, removal]);
+      return update.id;
+    };
+    assert.ok(!world.state.pending.has(deleting(outdated, removal)));
+    const again = deleting(removal);
+    assert.deepEqual([[...world.state.pending.keys()], filesOf(world)], [[again], [path, release]]);
+    signWith(world, again, [{ ...outdated, expect: fingerprint(leafOf(path)) }, removal]);
+    assert.deepEqual([world.state.pending.size, filesOf(world)], [0, []]);
   });
 
   it("appears without them when its time is over", () => {

@@ -44,7 +44,7 @@ import {
 } from "./policy.ts";
 import { PublishingBudget } from "./publishing-room.ts";
 import { encodeOutcome } from "./records.ts";
-import { isJointKey, rulesInForce, unsignedUntil } from "./signature-wait.ts";
+import { isJointKey, isOwnConflict, rulesInForce, unsignedUntil } from "./signature-wait.ts";
 import type { SignedTogether } from "./signings.ts";
 import { hourOf, type MirrorState, type PendingUpdate, waitedMs } from "./state.ts";
 import { applyingChanges } from "./tree.ts";
@@ -509,12 +509,8 @@ class Execution {
     const tree = this.#store.get(trees, update.record.tree);
     const root = tree?.kind === "directory" ? tree.root : undefined;
     const applied = yield* applyingChanges(this.#store, root, changes.changes);
+    if (applied.kind === "conflict") return yield* this.#conflict(update, changes, applied.paths);
     const signed = this.#signedBy(update);
-    if (applied.kind === "conflict") {
-      for (const one of [...signed, update])
-        this.#finish(one, "conflict", { conflicts: applied.paths });
-      return;
-    }
     const edit = { changes: changes.changes, before: root, after: applied.root };
     if (!isEditAllowed(update.record, edit)) return this.#finish(update, "refused");
     assert((applied.root === undefined) === (applied.count === 0), "an empty tree has no root");
@@ -534,6 +530,20 @@ class Execution {
       put: (key, value) => this.#ledger.writes.set(key, value),
       at: this.#ledger.state,
     });
+  }
+
+  /** Ends an update with a conflict. The one that it signs waits for new signatures, unless the conflict is its own too. */
+  *#conflict(
+    update: SignedUpdate,
+    signed: ChangeList,
+    conflicts: readonly string[],
+  ): Executing<void> {
+    for (const one of this.#signedBy(update)) {
+      const asked = yield* (yield* this.#changesOf(one)).read();
+      if (asked.ok && (yield* isOwnConflict(conflicts, { signed, asked: asked.value }))) continue;
+      this.#finish(one, "conflict", { conflicts });
+    }
+    this.#finish(update, "conflict", { conflicts });
   }
 
   /** What an update changes; `undefined` if it was refused, or has to wait. */

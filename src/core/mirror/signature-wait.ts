@@ -1,5 +1,5 @@
 import type { PublicKey, Steps } from "../base/index.ts";
-import type { ChangeList } from "./changes.ts";
+import type { Change, ChangeList } from "./changes.ts";
 import { type KeyRule, rulesFor, signingRules } from "./signing-rules.ts";
 import type { MirrorState } from "./state.ts";
 
@@ -26,4 +26,26 @@ export function* unsignedUntil(
   if (rules.length === 0) return undefined;
   const patience = rules.flatMap(({ rule }) => rule.patienceS ?? []);
   return patience.length < rules.length ? 0 : state.tsMs + 1000 * Math.max(...patience);
+}
+
+/**
+ * Whether the conflicts of a signed update are the writers' own: they expected a signature that they remove, and have
+ * renewed it meanwhile. `signed` is their list, `asked` that of the publisher.
+ */
+export function* isOwnConflict(
+  paths: readonly string[],
+  { signed, asked }: { readonly signed: ChangeList; readonly asked: ChangeList },
+): Steps<boolean> {
+  const conflicts = new Set(paths);
+  const atConflicts = ({ changes }: ChangeList): ReadonlyMap<string, Change> =>
+    new Map(changes.filter(({ path }) => conflicts.has(path)).map((one) => [one.path, one]));
+  const own = atConflicts(signed);
+  yield signed.changes.length;
+  const theirs = atConflicts(asked);
+  yield asked.changes.length;
+  return paths.every((path) => {
+    const change = own.get(path);
+    const isRemoval = change !== undefined && change.leaf === undefined;
+    return isRemoval && change.expect !== (theirs.get(path)?.expect ?? "anything");
+  });
 }
