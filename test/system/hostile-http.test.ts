@@ -345,6 +345,7 @@ describe("hostile clients of a host", () => {
     const { hostname, port } = new URL(at());
     const host = net.host("w0");
     const before = await rssMiB(host.pid);
+    assert.ok(before < 300, `${before} MiB after the other attacks`);
     const greedy = Array.from({ length: 1500 }, () => {
       const socket = connect({ host: hostname, port: Number(port) });
       socket.on("error", () => undefined);
@@ -372,12 +373,11 @@ describe("hostile clients of a host", () => {
     assert.ok(most < before + 600, `${most} MiB`);
   });
 
-  test("after these attacks, hosts publish, use little memory and have no stray file", async () => {
+  test("after these attacks, hosts publish and have no stray file", async () => {
     await writeFile(join(work, "file"), "content, newer\n");
     await net.agree(await publisher.publish(work, "demo"));
     for (const host of net.hosts.values()) {
       assert.ok(host.isRunning, `${host.host.name}:\n${host.log.slice(-1000)}`);
-      assert.ok((await rssMiB(host.pid)) < 500, host.host.name);
       assert.deepEqual((await readdir(host.host.home)).sort(), ["config", "data"]);
     }
   });

@@ -75,8 +75,8 @@ function refoundingRoutes(server: FastifyInstance, now: () => Duties): void {
       .send(Buffer.from(base));
   });
   const limited = { bodyLimit: 2 * limits.hopBytesMax };
-  server.post("/.smalti/v1/refounding", limited, (request, reply) =>
-    answer(reply, now().refounding.take(bodyOf(request))),
+  server.post("/.smalti/v1/refounding", limited, async (request, reply) =>
+    answer(reply, await now().refounding.take(bodyOf(request))),
   );
   server.post("/.smalti/v1/contest", limited, (request, reply) =>
     answer(reply, now().refounding.contest(bodyOf(request))),

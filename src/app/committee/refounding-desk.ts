@@ -81,8 +81,8 @@ export class RefoundingDesk implements Service {
    * this host has a later checkpoint of that committee; if it also still signs, it stops. Faults: of
    * {@link readRefounding}, TOO_FEW_SIGNATURES, REFOUNDED_EARLIER.
    */
-  take(wire: Uint8Array): Result<{ readonly epoch: number }> {
-    const { network, verifier, heads, store, writer, moveOn } = this.#parts;
+  async take(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
+    const { network, verifier, heads, store, writer } = this.#parts;
     const said = readRefounding({ network, verifier }, wire);
     if (!said.ok) return this.#hasTaken(wire) ? ok({ epoch: network.epoch }) : said;
     const next = said.value.network;
@@ -100,9 +100,15 @@ export class RefoundingDesk implements Service {
       );
     }
     keepHop(store.state, network, wire);
-    // After the answer is sent.
-    setImmediate(moveOn);
+    await this.#actOnKept();
     return ok({ epoch: next.epoch });
+  }
+
+  /** Has the host act on what was just stored. Resolves once that is durable, and so may be acknowledged. */
+  #actOnKept(): Promise<void> {
+    const { store, moveOn } = this.#parts;
+    setImmediate(moveOn);
+    return store.state.flushed();
   }
 
   /** Whether this epoch began with the same refounding: administrators who sign together all send it. */
@@ -175,10 +181,10 @@ export class RefoundingDesk implements Service {
   }
 
   /** Takes the operator's decision that this side is the network. Faults: NOT_CONTESTED. */
-  resume(): Result<undefined> {
-    const { store, moveOn } = this.#parts;
+  async resume(): Promise<Result<undefined>> {
+    const { store } = this.#parts;
     if (!decideContest(store.state)) return fail("NOT_CONTESTED", "this network is not contested");
-    setImmediate(moveOn);
+    await this.#actOnKept();
     return ok(undefined);
   }
 }

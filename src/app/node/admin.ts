@@ -65,7 +65,17 @@ export async function openAdmin(
     now().collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
   );
   blobRoutes(server, () => now().store.blobs);
-  server.post("/epoch/resume", (_, reply) => tell(reply, now().served.refounding.resume()));
+  decisionRoutes(server, now);
+  await server.listen({ host: address, port });
+  const bound = server.server.address();
+  return { server, port: typeof bound === "object" && bound !== null ? bound.port : port };
+}
+
+/** Takes the operator's decisions on a refounding or a split. */
+function decisionRoutes(server: FastifyInstance, now: () => Epoch): void {
+  server.post("/epoch/resume", async (_, reply) =>
+    tell(reply, await now().served.refounding.resume()),
+  );
   server.post("/split/propose", async (request, reply) => {
     const { with: name } = (request.body ?? {}) as { with?: unknown };
     if (name !== undefined && typeof name !== "string")
@@ -79,9 +89,6 @@ export async function openAdmin(
     if (isDigest(plan)) return tell(reply, now().served.splits.join(plan));
     return tell(reply, fail("BAD_REQUEST", "expected plan: an id, or wire: a plan in base64"));
   });
-  await server.listen({ host: address, port });
-  const bound = server.server.address();
-  return { server, port: typeof bound === "object" && bound !== null ? bound.port : port };
 }
 
 /** Shows where the host's content is, and moves it to the disk or to the bucket. */

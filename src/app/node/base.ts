@@ -97,8 +97,16 @@ export interface Opened {
   readonly stage: Stage;
 }
 
+/** The stores of a host, one for each stage. */
+export interface Stores {
+  /** The store of the stage before; `undefined` when the host starts. */
+  readonly before: HostStore | undefined;
+  /** Gets each store as soon as it is open, since it must be closed whatever fails later. */
+  readonly onStore: (store: HostStore) => void;
+}
+
 /** Opens the store for the next stage, or reopens `before`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
-export async function openStage(base: Base, before: HostStore | undefined): Promise<Opened> {
+export async function openStage(base: Base, { before, onStore }: Stores): Promise<Opened> {
   const { config, home, genesisText, nodeKey, verifier, isJoining } = base;
   const chosen = parseGenesis(genesisText, home.genesisFile);
   const about = { chosen, verifier, role: config.role, nodeKey: nodeKey.publicKey };
@@ -131,13 +139,14 @@ export async function openStage(base: Base, before: HostStore | undefined): Prom
       : await reopenHostStore(before, guardName);
   if (stage === undefined) throw new CodedError("INTERNAL", "the stage is chosen with the store");
   const { store } = opened;
+  onStore(store);
   const { newest } = stage;
   const named = unfinishedTransfer(store.state);
   if (named !== undefined) {
     base.log.info({ epoch: named.epoch }, "beginning with a snapshot of the state");
     await installSnapshot(store, { named, newest });
   } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage };
-  return openStage(base, store);
+  return openStage(base, { before: store, onStore });
 }
 
 /** Brings data of an earlier release up to date. */

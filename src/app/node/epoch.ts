@@ -20,8 +20,8 @@ import { Supervisor } from "../pace/index.ts";
 import { ApprovalDesk, type Desk, FetchDesk, WaitingDesk, Ways } from "../publishing/index.ts";
 import { GarbageCollector, Scrubber, Upkeep } from "../retention/index.ts";
 import { JointKeyDesk, JointSigner } from "../signing/index.ts";
-import { contestIn, type HostStore, isAt, isPassed, stageIn } from "../store/index.ts";
-import { type Base, openStage } from "./base.ts";
+import { contestIn, isAt, isPassed, stageIn } from "../store/index.ts";
+import { type Base, openStage, type Stores } from "./base.ts";
 import { type Here, leave, openHere } from "./here.ts";
 import type { Served } from "./http.ts";
 import type { Outside } from "./outside.ts";
@@ -38,16 +38,14 @@ export type Epoch = Basis &
   };
 
 /** What an epoch gets from the host that enters it. */
-interface Entering extends Pick<Basis, "fatal" | "moveOn"> {
-  /** The store of the epoch before; `undefined` when the host starts. */
-  readonly before: HostStore | undefined;
+interface Entering extends Pick<Basis, "fatal" | "moveOn">, Stores {
   readonly desk: Desk;
 }
 
 /** Opens the epoch that the host's data have reached. Throws STORAGE_*, KEY_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
 export async function openEpoch(base: Base, around: Outside, of: Entering): Promise<Epoch> {
   const { config, home, nodeKey, neighbours, registers } = base;
-  const { store, isGuardWhole, stage } = await openStage(base, of.before);
+  const { store, isGuardWhole, stage } = await openStage(base, of);
   const { network, newest, until } = stage;
   const contested = contestIn(store.state)?.signers;
   const { keysDirectory, dataDirectory, genesisFile } = home;

@@ -6,6 +6,7 @@ import type { HostStatus } from "../gateway/index.ts";
 import { ConfigError, splitsIn } from "../genesis/index.ts";
 import { type Service, Supervisor } from "../pace/index.ts";
 import { Desk } from "../publishing/index.ts";
+import type { HostStore } from "../store/index.ts";
 import { openAdmin } from "./admin.ts";
 import { type Base, openBase } from "./base.ts";
 import { type Epoch, openEpoch } from "./epoch.ts";
@@ -55,6 +56,7 @@ class Host {
   readonly failed: Promise<Error>;
   #report: (error: Error) => void = () => undefined;
   #epoch: Epoch | undefined;
+  #store: HostStore | undefined;
   /** The change of epochs in progress. */
   #moving: Promise<void> | undefined;
   /** Whether an end was reported that is not handled yet. */
@@ -101,7 +103,7 @@ class Host {
         start: async () => {
           this.#epoch = await this.#open();
         },
-        stop: () => this.#epoch?.store.close(),
+        stop: () => this.#store?.close(),
       },
       registers,
       gateway,
@@ -136,7 +138,10 @@ class Host {
 
   #open(): Promise<Epoch> {
     return openEpoch(this.#base, this.#around, {
-      before: this.#epoch?.store,
+      before: this.#store,
+      onStore: (store) => {
+        this.#store = store;
+      },
       desk: this.#desk,
       fatal: (error) => this.#fatal(error),
       moveOn: () => this.#moveOn(),

@@ -84,13 +84,20 @@ async function open(
   const isLogThere = (await files.readdir(join(directory, "log")).catch(() => [])).length > 0;
   if (!isLogThere) await on.removeAll(stateDirectory);
   const state = await on.openState(stateDirectory);
-  const log = await openRecordLog({
-    directory: join(directory, "log"),
-    durable: durableEnd(state),
-    files,
-  });
-  const blobs = await on.openBlobs(join(directory, "blobs"), state);
-  return openWithGuard({ directory, keysDirectory, files, state, blobs, log }, guardName(state));
+  const opened: { close(): Promise<void> }[] = [state];
+  try {
+    const durable = durableEnd(state);
+    const log = await openRecordLog({ directory: join(directory, "log"), durable, files });
+    opened.unshift(log);
+    const blobs = await on.openBlobs(join(directory, "blobs"), state);
+    opened.unshift(blobs);
+    const parts = { directory, keysDirectory, files, state, blobs, log };
+    return await openWithGuard(parts, guardName(state));
+  } catch (error) {
+    // Node 26 ends a process that forgets an open file. The first error is the one to tell.
+    for (const one of opened) await one.close().catch(() => undefined);
+    throw error;
+  }
 }
 
 /** Opens the same disk for another epoch, with the guard of that epoch. `before` must not be used afterwards. */
