@@ -18,6 +18,7 @@ import { initialState, Listener, mirrorConfigOf } from "../../src/core/replica/i
 import { encodePosition, readPosition } from "../../src/core/replica/listener-position.ts";
 import { castOf } from "../support/evidence-cast.ts";
 import { executeWhole } from "../support/execute.ts";
+import { whenAll } from "../support/scope.ts";
 
 const { network, verifier, signer } = castOf();
 const { group } = network;
@@ -142,7 +143,7 @@ function forget(startMs: number, sequence: number): readonly boolean[] {
   return take([recordOf("early", sequence), recordOf("busy", sequence)]);
 }
 
-test("a listener forgets the same clients as hosts do", () => {
+test("a listener forgets the same clients as hosts do", whenAll, () => {
   assert.deepEqual(forget(0, 0), [true, false]);
   const { forgottenNumbersMs: fromMs } = flagDays;
   assert.deepEqual(

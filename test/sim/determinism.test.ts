@@ -2,9 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { planOf, runPlan } from "../../sim/index.ts";
 import { smalti } from "../support/net.ts";
+import { unlessAll, whenAll } from "../support/scope.ts";
 
-for (const seed of [3, 17]) {
-  test(`seed ${seed} gives the same execution in any run and process`, async () => {
+for (const [seed, when] of [
+  [3, whenAll],
+  [17, unlessAll],
+] as const) {
+  test(`seed ${seed} gives the same execution in any run and process`, when, async () => {
     const options = { n: 4, stormMs: 10_000 };
     const [one, two] = [await runPlan(planOf(seed, options)), await runPlan(planOf(seed, options))];
     assert.equal(one.trace, two.trace);
