@@ -11,7 +11,7 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs";
-import { availableParallelism, tmpdir } from "node:os";
+import { availableParallelism, constants, setPriority, tmpdir } from "node:os";
 import { basename, delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -152,15 +152,22 @@ function flagsOf(program) {
 
 let runs = 0;
 
-/** Runs test files. Returns how many tests passed and failed, and the files with failures. `say` gets the output. */
-async function run(files, { program, scope, concurrency, say, more, flags = flagsOf(program) }) {
+/**
+ * Runs test files. Returns how many tests passed and failed, and the files with failures. `say` gets the output.
+ * `more`: variables of their environment. `isLast`: they have a low priority.
+ */
+async function run(
+  files,
+  { program, scope, concurrency, say, more, isLast, flags = flagsOf(program) },
+) {
   const summary = join(work, `summary-${runs++}.json`);
   const reporters = ["--test-reporter=spec", "--test-reporter-destination=stdout"];
   reporters.push(
     "--test-reporter=./scripts/reporter.mjs",
     `--test-reporter-destination=${summary}`,
   );
-  const limits = [`--test-concurrency=${concurrency}`, `--test-timeout=${fileLimitMs}`];
+  const limitMs = isLast ? 3 * fileLimitMs : fileLimitMs;
+  const limits = [`--test-concurrency=${concurrency}`, `--test-timeout=${limitMs}`];
   // Property tests draw the same cases in each run; see there.
   const seeds = ["--import", "./dist/test/support/same-seeds.js"];
   const args = [...flags, ...seeds, "--test", ...limits, ...reporters, ...together(files)];
@@ -170,6 +177,7 @@ async function run(files, { program, scope, concurrency, say, more, flags = flag
     stdio: ["ignore", "pipe", "pipe"],
     env: { ...env, ...more, PATH: dirname(program) + delimiter + env.PATH, SMALTI_TESTS: scope },
   });
+  if (isLast) setPriority(child.pid, constants.priority.PRIORITY_BELOW_NORMAL);
   for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", say);
   const [status] = await once(child, "close");
   const tookS = Math.round((performance.now() - startedMs) / 1000);
@@ -199,14 +207,18 @@ async function suite(title, files, options = {}) {
   await suiteTo((text) => void process.stdout.write(text), [title, files, options]);
 }
 
+/** Starts a suite. Returns a function that waits for its end, and prints its output. */
+function meanwhile(...one) {
+  const said = [];
+  const ran = suiteTo((text) => void said.push(text), one);
+  return () => ran.then(() => process.stdout.write(said.join("")));
+}
+
 /** Runs suites side by side, since each has times in which it only waits. Prints their output one after the other. */
-async function sideBySide(...suites) {
-  const said = suites.map(() => []);
-  const ran = suites.map((one, i) => suiteTo((text) => void said[i].push(text), one));
-  for (const [i, one] of ran.entries()) {
-    await one;
-    process.stdout.write(said[i].join(""));
-  }
+async function sideBySide(first, ...others) {
+  const ends = others.map((one) => meanwhile(...one));
+  await suite(...first);
+  for (const end of ends) await end();
 }
 
 async function suiteTo(say, [title, files, options = {}]) {
@@ -274,6 +286,14 @@ const included = (files) =>
     isQuick ? !isSlow(file) : what === "long" || isSlow(file) || draws(file),
   );
 
+const isPure = (file) => file.startsWith(join("dist", "test", "core"));
+
+// These never look at the clock. They get the processors while the others wait.
+const computed = meanwhile(
+  "the core with more cases, and simulated worlds",
+  what === "all" ? included([...small.filter(isPure), ...simulated]) : [],
+  { concurrency: availableParallelism(), isLast: true },
+);
 if (isQuick || what === "long")
   await steps(
     { title: "lint and format (biome)", command: bin("biome"), args: ["check", "."] },
@@ -307,20 +327,28 @@ const packaged = [
   testFiles("test/package"),
   { program: process.execPath },
 ];
+const units = "unit tests, properties, figures";
 if (what === "all")
   await sideBySide(
-    ["unit tests with more cases", included(small), { concurrency: 2 }],
+    [units, included(small).filter((file) => !isPure(file)), { concurrency: 2 }],
     // It waits for downloads much of the time.
     packaged,
   );
-else await suite("unit tests, properties, figures", included(small));
-if (what !== "check") await suite("a simulated world", included(simulated), { flags: [] });
-if (what === "quick")
-  await suite(
-    "one story over real processes, and real, unmodified clients",
-    [...testFiles("test/walk"), ...testFiles("test/story"), "dist/test/clients/clients.test.js"],
-    manyProcesses,
+else if (what === "quick")
+  await sideBySide(
+    [units, included(small), { concurrency: availableParallelism() }],
+    [
+      "simulated worlds, one story over real processes, and real, unmodified clients",
+      [
+        ...included(simulated),
+        ...["test/walk", "test/story"].flatMap(testFiles),
+        "dist/test/clients/clients.test.js",
+      ],
+      { concurrency: availableParallelism(), ...manyProcesses },
+    ],
   );
+else await suite(units, included(small));
+if (what === "long") await suite("simulated worlds", simulated, { flags: [] });
 if (!isQuick) {
   const system = testFiles("test/system").filter((file) => what === "long" || !long.test(file));
   await suite(
@@ -337,7 +365,7 @@ if (!isQuick) {
   const isOld = process.versions.node.split(".")[0] === oldestNode.split(".")[0];
   const but = (isDone) => quick.filter((file) => what === "long" || !isDone(file));
   const versions = [
-    [oldestNode, but((file) => isOld && file.includes("/test/core/"))],
+    [oldestNode, but((file) => isOld && isPure(file))],
     [newestNode, but(draws)],
   ].map(([version, files]) => [
     `unit tests on Node ${version}`,
@@ -354,6 +382,7 @@ if (!isQuick) {
   );
   if (what === "long") await suite(...packaged);
 }
+await computed();
 rmSync(work, { recursive: true, force: true });
 if (what === "quick")
   console.log(
