@@ -276,6 +276,7 @@ const manyProcesses = { more: { NODE_COMPILE_CACHE: join(work, "compiled") } };
 
 const small = ["src", "test/core", "test/io"].flatMap(testFiles);
 const simulated = testFiles("test/sim");
+const walks = "dist/test/walk/walk.test.js";
 const isSlow = (file) => slow.some((one) => one.test(file));
 /** Whether a test draws more cases in longer runs. */
 const draws = (file) =>
@@ -291,7 +292,7 @@ const isPure = (file) => file.startsWith(join("dist", "test", "core"));
 // These never look at the clock. They get the processors while the others wait.
 const computed = meanwhile(
   "the core with more cases, and simulated worlds",
-  what === "all" ? included([...small.filter(isPure), ...simulated]) : [],
+  what === "all" ? [...included([...small.filter(isPure), ...simulated]), walks] : [],
   { concurrency: availableParallelism(), isLast: true },
 );
 if (isQuick || what === "long")
@@ -341,7 +342,8 @@ else if (what === "quick")
       "simulated worlds, one story over real processes, and real, unmodified clients",
       [
         ...included(simulated),
-        ...["test/walk", "test/story"].flatMap(testFiles),
+        walks,
+        ...testFiles("test/story"),
         "dist/test/clients/clients.test.js",
       ],
       { concurrency: availableParallelism(), ...manyProcesses },
@@ -355,7 +357,7 @@ if (!isQuick) {
     "real processes, sockets and disks; real, unmodified clients",
     [
       ...testFiles("test/clients"),
-      ...testFiles("test/walk"),
+      ...testFiles("test/walk").filter((file) => what === "long" || file !== walks),
       ...system.filter((file) => !killing.test(file)),
     ],
     manyProcesses,

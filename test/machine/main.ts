@@ -1,6 +1,6 @@
 // Takes walks in simulated time, as a process of its own, and prints a line of JSON for each.
-// main.js [--past] [--steps K] [--first S] [--every E] [--count N] [--shorten]
-// --first: the first seed, or the number of the first walk that once failed.
+// main.js [--past] [--steps K] [--first S] [--every E] [--count N] [--shorten] [NUMBER…]
+// A number is a seed, or with --past the place of a walk that once failed. Without any, they run from --first on.
 import "./install.ts";
 import { parseArgs } from "node:util";
 import { verbModules } from "../../src/cli/verbs.ts";
@@ -10,7 +10,8 @@ import type { Outcome } from "../walk/walks.ts";
 import { eventsSoFar, trueMs } from "./events.ts";
 import { simulated } from "./ground.ts";
 
-const { values } = parseArgs({
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
   options: {
     past: { type: "boolean", default: false },
     shorten: { type: "boolean", default: false },
@@ -23,8 +24,8 @@ const { values } = parseArgs({
 
 function* chosen(): Generator<readonly [number, Walk]> {
   const [first, every, count] = [Number(values.first), Number(values.every), Number(values.count)];
-  for (let i = 0; i < count; i++) {
-    const number = first + i * every;
+  for (let i = 0; i < (positionals.length || count); i++) {
+    const number = Number(positionals[i] ?? first + i * every);
     const walk = values.past ? past[number - 1] : walkOf(number, Number(values.steps));
     if (walk === undefined) return;
     yield [number, walk];
@@ -41,7 +42,7 @@ await Promise.all([
 
 for (const [number, walk] of chosen()) {
   const which = values.past ? "--past" : `--steps=${values.steps}`;
-  const repeat = `npm run build && node dist/test/machine/main.js ${which} --first=${number} --count=1`;
+  const repeat = `npm run build && node dist/test/machine/main.js ${which} ${number}`;
   const tell = (said: string | undefined, isShortening = false): void => {
     const outcome: Outcome = {
       says: walk.says,

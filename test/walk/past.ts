@@ -272,7 +272,6 @@ const stories: readonly Story[] = [
     consensus: "dag",
     steps: ["a writer misses the end of one epoch, and restarts during the next"],
   },
-  // These take longest, and `npm test` leaves them out.
   {
     says: "a network is refounded, refounded again, and splits",
     consensus: "dag",

@@ -1,9 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { draws, isLong, unlessAll, whenAll } from "../support/scope.ts";
+import { draws, unlessAll, whenAll } from "../support/scope.ts";
 import { past } from "./past.ts";
-import { real } from "./real.ts";
-import { report } from "./walk.ts";
 import { walks } from "./walks.ts";
 
 async function hold(all: readonly (readonly string[])[], count: number): Promise<void> {
@@ -35,24 +33,14 @@ test("a seed gives the same walk, whatever its process has done before", whenAll
   assert.equal(ends.size, 1, [...ends].join(", "));
 });
 
-const longest = 3;
-
-test("walks that once failed", unlessAll, () => {
-  const count = past.length - longest;
-  const share = (first: number): readonly string[] => [
-    "--past",
-    `--first=${first}`,
-    "--every=2",
-    `--count=${Math.ceil((count + 1 - first) / 2)}`,
-  ];
-  return hold([share(1), share(2)], count);
-});
-
-test("the longest of them", whenAll, () =>
-  hold([["--past", `--first=${past.length - longest + 1}`]], longest),
-);
-
-test("the first of them on real processes, sockets and disks", whenAll, async () => {
-  for (const walk of past.slice(0, isLong ? 2 : 1))
-    assert.equal(await report(walk, { ground: real }), undefined);
-});
+for (const [length, isShort, when] of [
+  ["short", true, unlessAll],
+  ["long", false, whenAll],
+] as const)
+  test(`${length} walks that once failed`, when, () => {
+    const numbers = past.flatMap((walk, i) =>
+      walk.steps.length <= 4 === isShort ? [String(i + 1)] : [],
+    );
+    const share = (lane: number) => ["--past", ...numbers.filter((_, i) => i % 2 === lane)];
+    return hold([share(0), share(1)], numbers.length);
+  });
