@@ -123,7 +123,8 @@ const filesPerProcess = 8;
  * in the order of their names.
  */
 function together(files) {
-  const isIn = (directory) => (file) => file.startsWith(join("dist", "test", directory));
+  const directory = mkdtempSync(join(work, "suite-"));
+  const isIn = (name) => (file) => file.startsWith(join("dist", "test", name));
   const pure = files.filter(isIn("core"));
   const shared = files.filter((file) => isIn("io")(file) && !alone.test(file));
   const others = files.filter((file) => !pure.includes(file) && !shared.includes(file));
@@ -134,7 +135,7 @@ function together(files) {
   ]
     .filter(({ length }) => length > 0)
     .map((list, i) => {
-      const path = join(work, `${String(i).padStart(3, "0")}-${basename(list[0])}.mjs`);
+      const path = join(directory, `${String(i).padStart(3, "0")}-${basename(list[0])}.mjs`);
       const lines = list.map((file) => `await import(${JSON.stringify(join(root, file))});\n`);
       // A process can hang for ever if its last test ends while V8 still compiles some of it (nodejs/node#54918).
       lines.push('import { after } from "node:test";\n');
@@ -289,12 +290,6 @@ const included = (files) =>
 
 const isPure = (file) => file.startsWith(join("dist", "test", "core"));
 
-// These never look at the clock. They get the processors while the others wait.
-const computed = meanwhile(
-  "the core with more cases, and simulated worlds",
-  what === "all" ? [...included([...small.filter(isPure), ...simulated]), walks] : [],
-  { concurrency: availableParallelism(), isLast: true },
-);
 if (isQuick || what === "long")
   await steps(
     { title: "lint and format (biome)", command: bin("biome"), args: ["check", "."] },
@@ -323,6 +318,12 @@ if (!isQuick)
       args: ["--emit", "none"],
     },
   );
+// Packing is over, which builds anew. These never look at the clock. They get the processors while the others wait.
+const computed = meanwhile(
+  "the core with more cases, and simulated worlds",
+  what === "all" ? [...included([...small.filter(isPure), ...simulated]), walks] : [],
+  { concurrency: availableParallelism(), isLast: true },
+);
 const packaged = [
   "the package, installed",
   testFiles("test/package"),

@@ -87,6 +87,13 @@ export const blobRules: Readonly<Record<string, (world: BlobWorld) => Promise<vo
     await assert.rejects(store.putLarge(shorter, inPieces(new Uint8Array(0))));
     assert.equal(store.has(whole.digest), false);
   },
+  "a small blob that came as a large one is read with the small ones": async ({ store }) => {
+    const digest = digestOf(small);
+    await store.putLarge({ digest, size: small.length, offset: 0 }, inPieces(small));
+    const found: Digest[] = [];
+    for await (const { bytes } of store.readMany([digest])) found.push(digestOf(bytes));
+    assert.deepEqual(found, [digest]);
+  },
   "many blobs are read at once, listed, and summed in chunks": async ({ store, settle }) => {
     const blobs = Array.from({ length: 50 }, (_, i) => bytesOf(i + 10, 9000 + i));
     await store.putSmall(blobs.map((bytes) => ({ digest: digestOf(bytes), bytes })));

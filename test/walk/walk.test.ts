@@ -27,10 +27,12 @@ test(`random walks over what people do, in simulated time: ${seeds} seeds`, unle
 test("a seed gives the same walk, whatever its process has done before", whenAll, async () => {
   const second = ["--steps=12", "--first=8", "--count=2"];
   const alone = ["--steps=12", "--first=9", "--count=1"];
-  const ends = new Set<string>();
-  for await (const { says, simulatedMs, events } of walks([second, alone]))
-    if (says === "seed 9") ends.add(`${events} events in ${simulatedMs} ms`);
-  assert.equal(ends.size, 1, [...ends].join(", "));
+  const ends: string[] = [];
+  for await (const { says, report, simulatedMs, events } of walks([second, alone])) {
+    assert.equal(report, undefined);
+    if (says === "seed 9") ends.push(`${events} events in ${simulatedMs} ms`);
+  }
+  assert.deepEqual(ends, [ends[0], ends[0]]);
 });
 
 for (const [length, isShort, when] of [

@@ -173,8 +173,7 @@ export class HostStore {
     try {
       const path = join(this.#directory, failedMarker);
       const file = await this.#files.open(path, constants.O_WRONLY | constants.O_CREAT);
-      await file.write(text, 0, text.length, 0);
-      await file.close();
+      await file.write(text, 0, text.length, 0).finally(() => file.close());
     } catch {
       // The disk that failed may refuse this file too. Guard and log then decide alone whether this host may sign.
       return;
@@ -257,12 +256,12 @@ export class HostStore {
   }
 
   async close(): Promise<void> {
-    await this.state.flushed();
-    await this.#log.close();
-    await this.#guardFile.close();
-    await this.past.close();
-    await this.blobs.close();
-    await this.state.close();
+    try {
+      await this.state.flushed();
+    } finally {
+      for (const part of [this.#log, this.#guardFile, this.past, this.blobs, this.state])
+        await part.close();
+    }
   }
 
   // ── restart ──

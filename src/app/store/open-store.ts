@@ -112,13 +112,14 @@ export async function reopenHostStore(
 /** Opens the guard, and the store on its open parts. */
 async function openWithGuard(parts: StoreParts, guardName: string): Promise<OpenedStore> {
   const { directory, files } = parts;
+  const isMarked = (await files.readdir(directory)).includes(failedMarker);
   const { guard: guardFile, row, isWhole } = await openGuard(join(directory, guardName), files);
   const checkpoint = { size: row.checkpointSize, root: row.checkpointRoot };
   const store = new HostStore({
     ...parts,
     guardFile,
     guard: { place: row.round, checkpoint },
-    isMarked: (await files.readdir(directory)).includes(failedMarker),
+    isMarked,
   });
   return { store, isGuardWhole: isWhole };
 }

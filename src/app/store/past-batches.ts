@@ -17,6 +17,7 @@ export class PastBatches {
   readonly #files: FileSystem;
   readonly #directory: string;
   #log: Promise<RecordLog> | undefined;
+  #isClosed = false;
   /** Whether batches are missing that no source can give at present. */
   isResting = false;
 
@@ -28,6 +29,8 @@ export class PastBatches {
 
   /** The log, opened on first use: most hosts have none. */
   get log(): Promise<RecordLog> {
+    // A request may come while the host changes to the next epoch, and nobody would close the log again.
+    if (this.#isClosed) return Promise.reject(new CodedError("STOPPED", "the epoch is over here"));
     this.#log ??= openRecordLog({
       directory: this.#directory,
       durable: positionOf(this.#state.get(logKeys.pastEnd)),
@@ -77,6 +80,7 @@ export class PastBatches {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true;
     const log = await this.#log?.catch(() => undefined);
     await log?.close();
   }

@@ -95,6 +95,13 @@ export async function createGuard(path: string, files: FileSystem = nodeFiles): 
 /** Opens a guard. Creates an empty one if it is missing; `isWhole` is false then. */
 export async function openGuard(path: string, files: FileSystem = nodeFiles): Promise<OpenedGuard> {
   const handle = await files.open(path, constants.O_RDWR | constants.O_CREAT);
+  return readGuard(path, handle, files).catch(async (error: unknown) => {
+    await handle.close();
+    throw error;
+  });
+}
+
+async function readGuard(path: string, handle: OpenFile, files: FileSystem): Promise<OpenedGuard> {
   const content = Buffer.alloc(2 * slotBytes);
   const { bytesRead } = await handle.read(content, 0, content.length, 0);
   const slots = [

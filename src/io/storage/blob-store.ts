@@ -1,6 +1,6 @@
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { bigEndian, type Digest, readBigEndian } from "../../core/base/index.ts";
+import { bigEndian, type Digest, limits, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import {
   BlobError,
@@ -69,11 +69,15 @@ export async function openBlobStore(
     ...(segmentBytes === undefined ? {} : { segmentBytes }),
   });
   const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
-  await store.reindex(durable);
-  await store.forgetPartials();
-  if (!hasRecipes)
-    for (const [digest, isRecipe] of await large.files.all())
-      if (isRecipe) await store.writeOut(digest);
+  try {
+    await store.reindex(durable);
+    await store.forgetPartials();
+    const unwanted = hasRecipes ? [] : await large.files.all();
+    for (const [digest, isRecipe] of unwanted) if (isRecipe) await store.writeOut(digest);
+  } catch (error) {
+    await store.close();
+    throw error;
+  }
   cold?.start(new FinishedBlobs({ store, packs, index }));
   return store;
 }
@@ -251,6 +255,9 @@ export class FileBlobStore implements BlobStore {
     for (const digest of digests) {
       const place = this.#index.get(digest);
       if (place?.kind === "packed") packed.push({ digest, ...place });
+      // A publisher may have sent it as a large one. Others ask for it by its size.
+      else if (place !== undefined && place.size <= limits.packedBlobBytesMax)
+        yield* this.#readAgain(digest);
     }
     for (const run of runsOf(packed)) yield* this.#readRun(run);
   }

@@ -303,7 +303,10 @@ export class FileRecordLog implements RecordLog {
     const path = join(this.#options.directory, segmentName(number));
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
     const handle = await this.#files.open(path, flags);
-    await this.#files.syncDirectory(this.#options.directory);
+    await this.#files.syncDirectory(this.#options.directory).catch(async (error: unknown) => {
+      await handle.close();
+      throw error;
+    });
     return { number, path, handle };
   }
 }
