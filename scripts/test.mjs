@@ -264,9 +264,11 @@ const long =
 /** Tests that kill hosts, fill or damage their disks, or look at the clock. They do not run among many others. */
 const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.test\.js$/;
 
-/** Long computations in virtual time, which ask nothing of Node. `npm run test:all` does not repeat them on the oldest. */
-const computing =
-  /\/(agreeing|conformance|dag-order|faulty-leader|joint-key|listener|pbft|register-attacks)\.test\.js$/;
+/** Long computations, which ask little of Node. `npm run test:all` does not repeat them just for another version. */
+const computing = [
+  /\/(agreeing|conformance|dag-order|faulty-leader|joint-key|listener|pbft|register-attacks)\.test\.js$/,
+  /\/(dag-mutants|evidence|joint-signers|publisher-bounds|register-server)\.test\.js$/,
+];
 
 /** The ends of the range that `engines` promises. */
 const [oldestNode, newestNode] = ["20.19.0", "26"];
@@ -332,7 +334,7 @@ const packaged = [
 const units = "unit tests, properties, figures";
 if (what === "all")
   await sideBySide(
-    [units, included(small).filter((file) => !isPure(file)), { concurrency: 2 }],
+    [units, included(small).filter((file) => !isPure(file)), { concurrency: 2, ...manyProcesses }],
     // It waits for downloads much of the time.
     packaged,
   );
@@ -363,7 +365,9 @@ if (!isQuick) {
     ],
     manyProcesses,
   );
-  const quick = small.filter((file) => !isSlow(file) && (what === "long" || !computing.test(file)));
+  const quick = small.filter(
+    (file) => !isSlow(file) && (what === "long" || !computing.some((one) => one.test(file))),
+  );
   // The newest has run those that draw cases. The core is pure: `npm test` has run it, perhaps on the oldest V8.
   const isOld = process.versions.node.split(".")[0] === oldestNode.split(".")[0];
   const but = (isDone) => quick.filter((file) => what === "long" || !isDone(file));
@@ -373,7 +377,7 @@ if (!isQuick) {
   ].map(([version, files]) => [
     `unit tests on Node ${version}`,
     files,
-    { program: nodeOf(version), scope: "quick", concurrency: 2 },
+    { program: nodeOf(version), scope: "quick", concurrency: 2, ...manyProcesses },
   ]);
   await sideBySide(
     [
