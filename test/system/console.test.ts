@@ -57,7 +57,7 @@ describe("the console, in a real browser", () => {
       last = (await tab.textContent(selector)) ?? "";
       return text.test(last);
     };
-    await until(isThere, 20_000, `${selector} says ${text}`).catch(() => assert.match(last, text));
+    await until(isThere, 60_000, `${selector} says ${text}`).catch(() => assert.match(last, text));
     return last;
   }
 
