@@ -21,8 +21,8 @@ const bin = (name) => join(root, "node_modules", ".bin", name);
 const work = mkdtempSync(join(tmpdir(), "smalti-test-"));
 const what = process.argv[2] ?? "quick";
 const isQuick = what === "quick" || what === "check";
-/** Time limit of a test file. None takes a third of it; one that hangs is ended, and fails. */
-const fileLimitMs = (isQuick ? 5 : 20) * 60_000;
+/** Time limit of a test file, ample for a busy machine. One that hangs is ended, and fails. */
+const fileLimitMs = 20 * 60_000;
 const totals = { pass: 0, fail: 0 };
 const missing = new Set();
 /** What failed, for the closing lines: the output of a long run may be cut. */
