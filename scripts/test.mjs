@@ -22,7 +22,7 @@ const work = mkdtempSync(join(tmpdir(), "smalti-test-"));
 const what = process.argv[2] ?? "quick";
 const isQuick = what === "quick" || what === "check";
 /** Time limit of a test file, ample for a busy machine. One that hangs is ended, and fails. */
-const fileLimitMs = 20 * 60_000;
+const fileLimitMs = (isQuick ? 12 : 20) * 60_000;
 const totals = { pass: 0, fail: 0 };
 const missing = new Set();
 /** What failed, for the closing lines: the output of a long run may be cut. */
@@ -145,10 +145,15 @@ function together(files) {
     });
 }
 
-/** Node 20 spends a quarter of the time of a test on optimising code that has run for the last time. */
+/**
+ * Node 20 spends a quarter of the time of a test on optimising code that has run for the last time. If another thread does
+ * that while the process ends, it can hang for ever (nodejs/node#54918).
+ */
 function flagsOf(program) {
   const { stdout } = spawnSync(program, ["--version"], { encoding: "utf8" });
-  return stdout.startsWith("v20.") ? ["--interrupt-budget=500000"] : [];
+  return stdout.startsWith("v20.")
+    ? ["--interrupt-budget=500000", "--no-concurrent-recompilation"]
+    : [];
 }
 
 let runs = 0;
