@@ -43,6 +43,22 @@ const unused = {
   },
 };
 
+/**
+ * Node computes all exports of a built-in module that is imported, and only the used ones if it is required. For these two,
+ * that is a whole other HTTP client and all root certificates: a tenth of the start of a process on Node 22 and later.
+ */
+const required = {
+  name: "required",
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^node:(http|tls)$/ }, ({ path, kind }) =>
+      kind === "import-statement" ? { path, namespace: "required" } : undefined,
+    );
+    onLoad({ filter: /.*/, namespace: "required" }, ({ path }) => ({
+      contents: `module.exports = require(${JSON.stringify(path)});`,
+    }));
+  },
+};
+
 const shared = {
   absWorkingDir: root,
   bundle: true,
@@ -95,7 +111,7 @@ const require = requireFrom(import.meta.url);
 const __filename = pathOf(import.meta.url);`,
   },
   alias: { lmdb: "./node_modules/lmdb/dist/index.cjs" },
-  plugins: [native, unused],
+  plugins: [native, unused, required],
 });
 mkdirSync(join(out, "lmdb"));
 writeFileSync(join(out, "lmdb", "package.json"), '{ "name": "lmdb" }\n');
