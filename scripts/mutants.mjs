@@ -264,8 +264,10 @@ const chosen = mutants
 const rows = [];
 for (const [i, mutant] of chosen.entries()) {
   const mends = [plant(mutant)];
-  if (mutant.also !== undefined) {
-    const [file, find, put] = mutant.also;
+  // Further places, three words each, where the fault would be caught otherwise.
+  const also = [...(mutant.also ?? [])];
+  while (also.length > 0) {
+    const [file, find, put] = also.splice(0, 3);
     mends.push(plant({ file, find, put }));
   }
   if (!values.list) {

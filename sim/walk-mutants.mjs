@@ -46,8 +46,12 @@ export const walkMutants = [
   },
   {
     file: "io/storage/s3-bucket.js",
-    find: 'return codeIn(error) === "NoSuchKey";',
-    put: "return error.status === 404;",
+    find: "return new Uint8Array(await answer.arrayBuffer());\n    }\n    catch (error) {",
+    put: "return new Uint8Array(await answer.arrayBuffer());\n    }\n    catch (error) { if (error.status === 404) return undefined;",
+    also: [
+      ...["io/storage/claimed-bucket.js", "if (bytes === undefined)", "if (false)"],
+      ...["io/storage/blob-store.js", "this.cold?.distrust(", "this.cold?.forget("],
+    ],
     says: "every 404 of a bucket means that the object is gone",
     by: "walk",
   },
@@ -55,6 +59,7 @@ export const walkMutants = [
     file: "io/storage/s3-bucket.js",
     find: "const stored = await again(requests, where, () => client.getContentLength(",
     put: "const stored = bytes ?? await again(requests, where, () => client.getContentLength(",
+    also: ["io/storage/s3-bucket.js", "isList || isCompletion(method, url)", "isList"],
     says: "an upload in parts has succeeded if the bucket answers 200",
     by: "walk",
   },

@@ -84,7 +84,7 @@ describe("recovery of the blob store from disk damage", () => {
     // The last pack is still open for writing, so it is not in the bucket.
     const finished = [...kept.slice(0, -1), large];
     const names = [...bucket.files.keys()].sort();
-    assert.equal(names.length, finished.length);
+    assert.equal(names.filter((name) => name !== "owner").length, finished.length);
     for (const turn of [1, 2]) {
       await rm(directory, { recursive: true });
       await during(

@@ -114,7 +114,7 @@ test("a bucket that refuses to remove files still gets new ones", async () => {
   const bucket = new PlainBucket();
   await withStore(bucket, async (store) => {
     const first = await keep(store);
-    await until(() => bucket.files.size === 1, 20_000, "the first file is there");
+    await until(() => bucket.content.length === 1, 20_000, "the first file is there");
     bucket.mayRemove = false;
     await store.remove([first.digest]);
     const isTold = () => /AccessDenied/.test(store.cold?.report().trouble ?? "");
@@ -186,7 +186,7 @@ test("one missing object keeps no other file in the bucket", async () => {
     const blobs = [await keep(store), await keep(store), await keep(store)];
     const { cold } = store;
     assert.ok(cold);
-    await until(() => bucket.files.size === 3 && cold.report().isSettled, 20_000, "all moved");
+    await until(() => bucket.content.length === 3 && cold.report().isSettled, 20_000, "all moved");
     const [lost = ""] = blobs.map(({ digest }) => large(digest)).sort();
     bucket.files.delete(lost);
     cold.target = "disk";

@@ -15,6 +15,10 @@ const errorOf = (code: string): string =>
 const whole =
   '<CompleteMultipartUploadResult><Location>l</Location><Bucket>b</Bucket><Key>k</Key><ETag>"whole"</ETag></CompleteMultipartUploadResult>';
 
+/** A last page, with the empty token that some services send. */
+const listOf = (key: string): string =>
+  `<ListBucketResult><IsTruncated>false</IsTruncated><NextContinuationToken></NextContinuationToken><Contents><Key>${key}</Key><Size>1</Size></Contents></ListBucketResult>`;
+
 const hmac = (key: string | Buffer, text: string): Buffer =>
   createHmac("sha256", key).update(text).digest();
 
@@ -132,12 +136,47 @@ describe("a bucket whose answers hide an error", () => {
   });
 
   test("only a missing object counts as missing, not a missing bucket", async () => {
-    answer = (_, response) => response.writeHead(404).end(errorOf("NoSuchKey"));
+    answer = ({ url = "" }, response) =>
+      url.includes("list-type")
+        ? response.end(listOf("p/file2"))
+        : response.writeHead(404).end(errorOf("NoSuchKey"));
     assert.equal(await bucket.get("file", 0, 10), undefined);
     answer = (_, response) => response.writeHead(404).end(errorOf("NoSuchBucket"));
     await assert.rejects(bucket.get("file", 0, 10), { code: "BUCKET_FAILED" });
     answer = (_, response) => response.writeHead(404).end("a page of some proxy");
     await assert.rejects(bucket.get("file", 0, 10), { code: "BUCKET_FAILED" });
+  });
+
+  test("an object that is listed is not missing", async () => {
+    let reads = 0;
+    answer = ({ url = "" }, response) => {
+      if (url.includes("list-type")) response.end(listOf("p/file"));
+      else if (reads++ === 0) response.writeHead(404).end(errorOf("NoSuchKey"));
+      else response.writeHead(206).end("x");
+    };
+    assert.deepEqual(await bucket.get("file", 0, 1), Uint8Array.of(120));
+  });
+
+  test("objects are listed by the prefix that their URLs have", async () => {
+    const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const keys = async () => ({ accessKey: "a", secretKey: "s" });
+    for (const prefix of ["/m/", "./m/", "//m/./n/", "m//n", "m./", ".m/.", "./"]) {
+      const one = openS3Bucket({ endpoint, bucket: "b", region: "r", prefix, keys });
+      let key = "";
+      answer = ({ url = "" }, response) => {
+        const listed = new URL(url, endpoint).searchParams.get("prefix") ?? "";
+        if (url.includes("list-type")) response.end(listOf(key.startsWith(listed) ? key : ""));
+        else {
+          key = url.slice("/b/".length);
+          response.writeHead(206).end("x");
+        }
+      };
+      await one.get("file", 0, 1);
+      const names: string[] = [];
+      for await (const { name } of one.list()) names.push(name);
+      one.close();
+      assert.deepEqual(names, ["file"], prefix);
+    }
   });
 
   test("a login page is no upload", async () => {
@@ -151,18 +190,19 @@ describe("a bucket whose answers hide an error", () => {
     const path = join(work, "large");
     const bytes = 9 * 1024 * 1024;
     await writeFile(path, Buffer.alloc(bytes, 7));
-    let stored = 0;
+    let isJoined = false;
     answer = ({ method, url = "" }, response) => {
-      if (method === "HEAD") response.writeHead(200, { "content-length": String(stored) }).end();
+      // An older object has the same size.
+      if (method === "HEAD") response.writeHead(200, { "content-length": String(bytes) }).end();
       else if (url.includes("uploads"))
         response.end(
           "<InitiateMultipartUploadResult><Bucket>b</Bucket><Key>k</Key><UploadId>u</UploadId></InitiateMultipartUploadResult>",
         );
       else if (method === "PUT") response.writeHead(200, { etag: '"part"' }).end();
-      else response.end(stored === 0 ? errorOf("InternalError") : whole);
+      else response.end(isJoined ? whole : errorOf("InternalError"));
     };
     await assert.rejects(bucket.put("large", { path, bytes }), { code: "BUCKET_FAILED" });
-    stored = bytes;
+    isJoined = true;
     await bucket.put("large", { path, bytes });
   });
 });

@@ -9,6 +9,11 @@ export class PlainBucket implements Bucket {
   mayRemove = true;
   quota: number = Infinity;
 
+  /** Names of the objects with content. */
+  get content(): readonly string[] {
+    return [...this.files.keys()].filter((name) => name !== "owner");
+  }
+
   async put(
     name: string,
     { path, bytes }: { readonly path: string; readonly bytes: number },

@@ -130,7 +130,15 @@ export const schema = v.strictObject({
           bucket: v.pipe(v.string(), v.regex(/^[\w.-]{1,255}$/, "expected a bucket's name")),
           region: v.optional(v.string(), "us-east-1"),
           /** Prefix of this host's object names, so that several hosts can share a bucket. Default: the host's key. */
-          prefix: v.optional(v.pipe(v.string(), v.regex(/^[\w./-]{0,200}$/))),
+          prefix: v.optional(
+            v.pipe(
+              v.string(),
+              v.regex(
+                /^(?!(.*\/)?\.\.\/)[\w./-]{0,200}$/,
+                "expected up to 200 letters, digits and _ . / -, without ../",
+              ),
+            ),
+          ),
         }),
       ),
       /** Bytes of the bucket's content that stay on the disk as well: the most recently used. */

@@ -4,7 +4,7 @@ import { type Digest, equalBytes, limits, readBigEndian } from "../../core/base/
 import { append, emptyFrontier, rootOf } from "../../core/crypto/index.ts";
 import { type Holding, stateKeys } from "../../core/mirror/index.ts";
 import { loadKeyFile, lockIdentity } from "../../io/files/index.ts";
-import { type BlobStore, StorageError } from "../../io/ports/index.ts";
+import { type BlobStore, BucketError, StorageError } from "../../io/ports/index.ts";
 import { type BlobStoreOptions, openBlobStore } from "../../io/storage/index.ts";
 import { ContentClient } from "../client/index.ts";
 import { type Home, homeOf, loadConfig } from "../config/index.ts";
@@ -79,7 +79,12 @@ async function checked(
       `${home.dataDirectory} is of an earlier release: start the host once, which migrates it, then stop it and check again`,
     );
   const state = await outside.openState(join(home.dataDirectory, "state"));
-  const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, options.blobs);
+  const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, options.blobs).catch(
+    async (error: unknown) => {
+      await state.close();
+      throw error;
+    },
+  );
   try {
     const archive = new Archive(state);
     const problems: FsckProblem[] = [];
@@ -226,6 +231,8 @@ async function faultOf(
     for await (const piece of blobs.lend(digest, { start: 0, end: size })) hash.update(piece);
     return hash.digest("hex") === digest ? undefined : "its content has the wrong SHA-256";
   } catch (error) {
+    // That says nothing about the blob.
+    if (error instanceof BucketError) throw error;
     return error instanceof Error ? error.message : String(error);
   }
 }

@@ -28,7 +28,7 @@ export async function blobsOf(
   // Reports missing keys at the start.
   await keys();
   const { prefix = `${nodeKey.slice(0, 16)}/` } = s3;
-  return { hasRecipes, cacheBytes, bucket: openS3Bucket({ ...s3, prefix, keys }) };
+  return { hasRecipes, cacheBytes, owner: nodeKey, bucket: openS3Bucket({ ...s3, prefix, keys }) };
 }
 
 /**

@@ -8,6 +8,8 @@ export interface BlobStoreOptions {
   readonly hasRecipes?: boolean;
   /** Remote storage for all finished files. */
   readonly bucket?: Bucket | undefined;
+  /** Whose files they are. It stays the same if the disk is lost. */
+  readonly owner?: string;
   /** Bytes of these files that stay on the disk as a cache. Those that were used last stay. */
   readonly cacheBytes?: number;
   /** Called before the index is rebuilt from the bucket. */

@@ -10,6 +10,11 @@ export function packName(segment: number): string {
   return `packs/${segmentName(segment)}`;
 }
 
+/** The reverse of {@link packName}. */
+export function packNumber(name: string): number {
+  return Number.parseInt(name.slice("packs/".length), 16);
+}
+
 /** Place of a small blob: a record in the packs. */
 export interface PackedPlace {
   readonly kind: "packed";

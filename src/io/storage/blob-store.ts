@@ -21,6 +21,7 @@ import {
   packName,
   runsOf,
 } from "./blob-places.ts";
+import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
 import { FinishedBlobs, packedUntil } from "./finished-blobs.ts";
@@ -44,13 +45,15 @@ const sealedParts = 16;
 export async function openBlobStore(
   directory: string,
   index: StateStore,
-  { segmentBytes, bucket, hasRecipes = true, ...kept }: BlobStoreOptions = {},
+  { segmentBytes, bucket, owner = "nobody", hasRecipes = true, ...kept }: BlobStoreOptions = {},
 ): Promise<FileBlobStore> {
-  if (bucket === undefined) refuseWithoutBucket(index);
-  const cold = bucket && new ColdFiles(directory, { cacheBytes: 0, ...kept, index, bucket });
+  const mark = index.get(packedUntil);
+  if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
+  const claimed = bucket && new ClaimedBucket(bucket, { directory, owner });
+  const cold =
+    claimed && new ColdFiles(directory, { cacheBytes: 0, ...kept, index, bucket: claimed });
   await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });
   const large = await openLargeBlobs(directory, cold);
-  const mark = index.get(packedUntil);
   if (mark === undefined && cold !== undefined) {
     kept.onRecovery?.();
     await cold.recover();
@@ -78,7 +81,7 @@ export async function openBlobStore(
     await store.close();
     throw error;
   }
-  cold?.start(new FinishedBlobs({ store, packs, index }));
+  cold?.start(new FinishedBlobs({ store, packs, index, large: large.files }));
   return store;
 }
 
@@ -123,7 +126,8 @@ export class FileBlobStore implements BlobStore {
       const size = await this.#unindexed(digest, isRecipe);
       if (size !== undefined) found.push([digest, { kind: "large", size }]);
     }
-    if (found.length > 0) this.#index.set(found, this.#mark());
+    // The mark also says that the bucket was listed.
+    if (found.length > 0 || this.cold !== undefined) this.#index.set(found, this.#mark());
   }
 
   /** Returns the size of a large blob that the index should name, but does not. Removes files that are of no use. */
@@ -257,7 +261,7 @@ export class FileBlobStore implements BlobStore {
       if (place?.kind === "packed") packed.push({ digest, ...place });
       // A publisher may have sent it as a large one. Others ask for it by its size.
       else if (place !== undefined && place.size <= limits.packedBlobBytesMax)
-        yield* this.#readAgain(digest);
+        yield* this.#readOne(digest);
     }
     for (const run of runsOf(packed)) yield* this.#readRun(run);
   }
@@ -271,12 +275,12 @@ export class FileBlobStore implements BlobStore {
     for (const [i, { digest }] of run.entries()) {
       const bytes = records[i];
       if (bytes !== undefined) yield { digest, bytes };
-      else yield* this.#readAgain(digest);
+      else yield* this.#readOne(digest);
     }
   }
 
-  /** Reads a single blob again: it may have been moved. If it is damaged, it is forgotten and omitted. */
-  async *#readAgain(
+  /** Reads a single blob, wherever it is now. If it is damaged, it is forgotten and omitted. */
+  async *#readOne(
     digest: Digest,
   ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
     const bytes = await this.read(digest).catch(() => undefined);
@@ -348,8 +352,7 @@ export class FileBlobStore implements BlobStore {
     const code = error instanceof Error && "code" in error ? error.code : undefined;
     if (!(error instanceof BlobError) && !damageCodes.has(String(code))) return error;
     this.#index.forget(digest);
-    // The copy in the bucket may be damaged as well, so it is replaced too.
-    this.cold?.forget(largeName(digest));
+    this.cold?.distrust(largeName(digest));
     if (error instanceof BlobError) return error;
     return new BlobError("BLOB_CORRUPT", digest, `blob ${digest}: ${String(error)}`);
   }

@@ -2,9 +2,10 @@ import { constants } from "node:fs";
 import { open, stat, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { syncDirectory } from "../files/index.ts";
-import { type BlobsReport, type Bucket, BucketError, type StateStore } from "../ports/index.ts";
-import { packName } from "./blob-places.ts";
+import { syncDirectory, writeWhole } from "../files/index.ts";
+import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
+import { packName, packNumber } from "./blob-places.ts";
+import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdIndex } from "./cold-index.ts";
 
 /** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
@@ -30,6 +31,8 @@ export interface FinishedFiles {
   names(): AsyncIterable<string>;
   /** Reads a whole file. Returns false if it is damaged. */
   isSound(name: string): Promise<boolean>;
+  /** Whether the disk alone has all of a file, undamaged. */
+  isHere(name: string, size: number): Promise<boolean>;
 }
 
 /**
@@ -40,7 +43,7 @@ export interface FinishedFiles {
 export class ColdFiles {
   readonly #directory: string;
   readonly #index: ColdIndex;
-  readonly #bucket: Bucket;
+  readonly #bucket: ClaimedBucket;
   readonly #cacheBytes: number;
   readonly #onTrouble: (why: string) => void;
   readonly #stop = new AbortController();
@@ -72,7 +75,7 @@ export class ColdFiles {
     directory: string,
     by: {
       readonly index: StateStore;
-      readonly bucket: Bucket;
+      readonly bucket: ClaimedBucket;
       readonly cacheBytes: number;
       readonly onTrouble?: (why: string) => void;
     },
@@ -93,7 +96,7 @@ export class ColdFiles {
     for await (const { name, bytes } of this.#bucket.list()) {
       if (!namePattern.test(name)) continue;
       const isPack = name.startsWith("packs/");
-      if (isPack) packs = Math.max(packs, 1 + Number.parseInt(name.slice("packs/".length), 16));
+      if (isPack) packs = Math.max(packs, 1 + packNumber(name));
       // A longer file was written to after it was copied.
       if ((await extendFile(this.#path(name), bytes)) > bytes) continue;
       this.#index.set(name, bytes);
@@ -175,6 +178,14 @@ export class ColdFiles {
     this.added();
   }
 
+  /**
+   * Reports that a file could not be read. Its object may be the damaged copy, so the next upload replaces it. It may also
+   * be the last sound one, so it is not deleted.
+   */
+  distrust(name: string): void {
+    if (this.#index.sizeOf(name) !== undefined) this.#index.set(name, undefined);
+  }
+
   /** Creates a missing file as a hole, if the bucket has its content. Returns whether it does. */
   async dig(name: string): Promise<boolean> {
     const size = this.#index.sizeOf(name);
@@ -227,7 +238,7 @@ export class ColdFiles {
     if (!(await this.dig(name))) return false;
     const file = await open(this.#path(name), "r+");
     try {
-      await file.write(bytes, 0, bytes.length, from);
+      await writeWhole(file, [bytes], from);
     } finally {
       await file.close();
     }
@@ -284,6 +295,8 @@ export class ColdFiles {
   async #moveOut(files: FinishedFiles): Promise<void> {
     // First of all: a bucket at its quota takes nothing new before.
     await this.#removeAll();
+    // Earlier releases did not claim it. And no bytes leave the disk while this may be the wrong bucket.
+    if (!this.#index.isEmpty) await this.#bucket.claim();
     if (this.#isMore) {
       this.#isMore = false;
       try {
@@ -354,6 +367,8 @@ export class ColdFiles {
   }
 
   async #remove(name: string): Promise<void> {
+    // After a crash, the index must not say that the bucket has the file.
+    await this.#index.flushed();
     await this.#bucket.remove(name);
     if (this.#index.sizeOf(name) === undefined) this.#index.set(name, undefined);
   }
@@ -364,11 +379,7 @@ export class ColdFiles {
     const lacking: string[] = [];
     for (const [name, size = 0] of names) {
       if (this.target !== "disk" || this.#stop.signal.aborted) return;
-      // A file leaves the bucket only once it is complete and sound on the disk.
-      if ((await this.#bringAll(name, size)) && (await files.isSound(name))) {
-        await syncFile(this.#path(name));
-        this.forget(name);
-      }
+      await this.#takeBack(files, name, size);
       if (this.#index.sizeOf(name) === undefined) this.#waiting--;
       else lacking.push(name);
     }
@@ -377,11 +388,21 @@ export class ColdFiles {
     const [first, ...more] = lacking;
     if (first === undefined) {
       this.#localBytes = 0;
-      return;
+      return this.#bucket.release();
     }
     const others = more.length === 0 ? "" : `, and so are ${more.length} more`;
     const why = `${first} is missing or damaged there${others}; stop the host, and fetch it from others: smalti fsck --repair`;
     throw new BucketError(this.#bucket.where, why);
+  }
+
+  /** A file leaves the bucket only once it is sound on the disk. If it is so already, the object cannot be better. */
+  async #takeBack(files: FinishedFiles, name: string, size: number): Promise<void> {
+    const isHere =
+      (await files.isHere(name, size)) ||
+      ((await this.#bringAll(name, size)) && (await files.isSound(name)));
+    if (!isHere) return;
+    await syncFile(this.#path(name));
+    this.forget(name);
   }
 
   /** Measures the bytes on the disk of files that are also in the bucket. */

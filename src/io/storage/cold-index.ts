@@ -1,5 +1,7 @@
+import { existsSync, rmSync } from "node:fs";
 import { bigEndian, readBigEndian } from "../../core/base/index.ts";
 import { type BlobsReport, type StateStore, StorageError } from "../ports/index.ts";
+import { claimPath } from "./claimed-bucket.ts";
 
 /** Key space of the files in the bucket. Each value is a size; an empty value marks a file to remove there. */
 const space = { start: "f/", end: "f0" };
@@ -25,6 +27,12 @@ export class ColdIndex {
 
   set target(target: BlobsReport["in"]) {
     this.#state.write([[targetKey, target === "s3" ? undefined : new Uint8Array(1)]]);
+  }
+
+  /** Whether the bucket has no content. Files to remove do not count: some keys may not remove any. */
+  get isEmpty(): boolean {
+    for (const [, size] of this.entries()) if (size !== undefined) return false;
+    return true;
   }
 
   /** Returns the size of a file in the bucket; `undefined` if it is not there, or is to be removed. */
@@ -69,12 +77,15 @@ export class ColdIndex {
 }
 
 /** Throws STORAGE_ELSEWHERE if content is in a bucket that the configuration no longer names. */
-export function refuseWithoutBucket(index: StateStore): void {
-  // Files to remove are no loss. Some keys of a bucket may not remove any.
-  const isEmpty = [...new ColdIndex(index).entries()].every(([, size]) => size === undefined);
-  if (isEmpty) return;
-  throw new StorageError(
-    "STORAGE_ELSEWHERE",
-    "some content of this host is in a bucket, but its configuration names none: put [blobs] s3 back; to leave the bucket, first run: smalti blobs migrate disk",
-  );
+export function refuseWithoutBucket(
+  directory: string,
+  { index, isLost }: { readonly index: StateStore; readonly isLost: boolean },
+): void {
+  const isElsewhere = isLost && existsSync(claimPath(directory));
+  if (isElsewhere || !new ColdIndex(index).isEmpty)
+    throw new StorageError(
+      "STORAGE_ELSEWHERE",
+      `some content of this host is in a bucket, but its configuration names none: put [blobs] s3 back; to leave the bucket, first run: smalti blobs migrate disk; if the bucket is lost, remove ${claimPath(directory)} and data/state`,
+    );
+  rmSync(claimPath(directory), { force: true });
 }

@@ -1,10 +1,11 @@
 import { type Digest, isDigest, readBigEndian } from "../../core/base/index.ts";
-import { BlobError, type BlobStore, type StateStore } from "../ports/index.ts";
+import { BlobError, type BlobStore, type StateStore, StorageError } from "../ports/index.ts";
 import { BlobIndex } from "./blob-index.ts";
-import { packName } from "./blob-places.ts";
+import { packName, packNumber } from "./blob-places.ts";
 import type { FinishedFiles } from "./cold-files.ts";
-import { largeName } from "./large-files.ts";
+import { type LargeFiles, largeName, unlessLoss } from "./large-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
+import { headBytes } from "./record-reader.ts";
 
 /** Key of the end of the packs, as of the last indexed small blob. */
 export const packedUntil = "packed";
@@ -15,16 +16,19 @@ type Store = BlobStore & { writeOut(digest: Digest): Promise<void> };
 export class FinishedBlobs implements FinishedFiles {
   readonly #store: Store;
   readonly #packs: FileRecordLog;
+  readonly #large: LargeFiles;
   readonly #state: StateStore;
   readonly #index: BlobIndex;
 
   constructor(of: {
     readonly store: Store;
     readonly packs: FileRecordLog;
+    readonly large: LargeFiles;
     readonly index: StateStore;
   }) {
     this.#store = of.store;
     this.#packs = of.packs;
+    this.#large = of.large;
     this.#state = of.index;
     this.#index = new BlobIndex(of.index);
   }
@@ -41,10 +45,24 @@ export class FinishedBlobs implements FinishedFiles {
       if (kind === "large") yield largeName(digest);
   }
 
+  async isHere(name: string, size: number): Promise<boolean> {
+    const digest = digestIn(name);
+    if (digest !== undefined) return this.#large.verify(digest);
+    const [segment, reader] = [packNumber(name), this.#packs.reader()];
+    for (let offset = 0; offset < size; ) {
+      const record = await reader
+        .read({ segment, offset })
+        .catch((error: unknown) => (error instanceof StorageError ? undefined : unlessLoss(error)));
+      if (record === undefined) return false;
+      offset += headBytes + record.bytes.length;
+    }
+    return true;
+  }
+
   /** Verifies a large blob, and writes it out if it is a recipe. Packs need no check, since each record has a checksum. */
   async isSound(name: string): Promise<boolean> {
-    const digest = name.slice(largeName("" as Digest).length);
-    if (!isDigest(digest)) return true;
+    const digest = digestIn(name);
+    if (digest === undefined) return true;
     await this.#store.writeOut(digest);
     try {
       const range = { start: 0, end: this.#store.size(digest) ?? 0, isAhead: false };
@@ -55,4 +73,10 @@ export class FinishedBlobs implements FinishedFiles {
       throw error;
     }
   }
+}
+
+/** Returns the large blob that a file holds; `undefined` for a pack. */
+function digestIn(name: string): Digest | undefined {
+  const digest = name.slice(largeName("" as Digest).length);
+  return isDigest(digest) ? digest : undefined;
 }

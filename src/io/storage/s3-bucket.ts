@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { S3mini, S3ServiceError } from "s3mini";
 import { CodedError } from "../../core/base/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
-import { type S3Keys, S3Requests } from "./s3-requests.ts";
+import { isCompletion, type S3Keys, S3Requests } from "./s3-requests.ts";
 
 /** Address of a bucket, and credentials for it. */
 interface S3Options {
@@ -31,7 +31,8 @@ const passing: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
 
 /** Opens a bucket of any service that is compatible with S3. */
 export function openS3Bucket(options: S3Options): Bucket {
-  const { endpoint, bucket, region, prefix } = options;
+  const { endpoint, bucket, region } = options;
+  const prefix = asInUrl(options.prefix);
   const requests = new S3Requests(options.keys, region);
   const clientOf = (minPartSize: number): S3mini =>
     new S3mini({
@@ -39,7 +40,8 @@ export function openS3Bucket(options: S3Options): Bucket {
       region,
       // Without keys, it leaves the signature to `fetch`.
       ...{ accessKeyId: "", secretAccessKey: "" },
-      fetch: async (input, init) => checkedList(await requests.fetch(input, init), String(input)),
+      fetch: async (input, init) =>
+        checked(await requests.fetch(input, init), String(input), init?.method),
       minPartSize,
     });
   const client = clientOf(partBytes);
@@ -59,32 +61,21 @@ export function openS3Bucket(options: S3Options): Bucket {
         );
         if (status !== 200) throw new BucketError(where, `HTTP ${status}`);
       });
-      // A proxy may answer 200 with a login page, and so may the end of an upload in parts, with an error in the body
-      // (Amazon S3, CompleteMultipartUpload). The local bytes are freed afterwards, so what counts is what is there.
+      // A proxy may answer 200 with a login page. The local bytes are freed afterwards, so what counts is what is there.
       const stored = await again(requests, where, () => client.getContentLength(keyOf(name)));
       if (stored !== bytes) throw new BucketError(where, `it has ${stored} bytes of ${name}`);
     },
     get: (name, start, end) =>
-      again(requests, where, async () => {
-        try {
-          const answer = await client.getObjectRaw(keyOf(name), false, start, end);
-          return new Uint8Array(await answer.arrayBuffer());
-        } catch (error) {
-          if (isMissing(error)) return undefined;
-          throw error;
-        }
-      }),
+      again(requests, where, () => read(client, keyOf(name), [start, end])),
     list: async function* () {
       let from: string | undefined;
       do {
         const page = await again(requests, where, () =>
-          client.listObjectsPaged("/", prefix, listedAtOnce, from),
+          pageOf(client, { prefix, count: listedAtOnce, from }),
         );
-        if (page === null || page === undefined)
-          throw new BucketError(where, "the bucket does not exist; create it first");
         for (const { Key, Size } of page.objects ?? [])
           yield { name: Key.slice(prefix.length), bytes: Number(Size) };
-        from = page.nextContinuationToken;
+        from = page.nextContinuationToken || undefined;
       } while (from !== undefined);
     },
     remove: (name) =>
@@ -97,31 +88,85 @@ export function openS3Bucket(options: S3Options): Bucket {
   };
 }
 
-/** Refuses an answer that is no listing, such as the login page of a proxy: it would count as an empty bucket. */
-async function checkedList(answer: Response, url: string): Promise<Response> {
-  if (!answer.ok || !/[?&]list-type=2/.test(url)) return answer;
+async function read(
+  client: S3mini,
+  key: string,
+  [start, end]: readonly [number, number],
+): Promise<Uint8Array | undefined> {
+  try {
+    const answer = await client.getObjectRaw(key, false, start, end);
+    return new Uint8Array(await answer.arrayBuffer());
+  } catch (error) {
+    if (!isMissing(error)) throw error;
+  }
+  // Some services say so while the disks with the object are away. The list is a second witness.
+  const { objects } = await pageOf(client, { prefix: key, count: 1 });
+  if (objects?.[0]?.Key !== key) return undefined;
+  const why = `it lists ${key}, but does not find it; if that lasts, delete the object`;
+  throw new CodedError("BUCKET_FAILED", why);
+}
+
+async function pageOf(
+  client: S3mini,
+  {
+    prefix,
+    count,
+    from,
+  }: { readonly prefix: string; readonly count: number; readonly from?: string | undefined },
+): Promise<NonNullable<Awaited<ReturnType<S3mini["listObjectsPaged"]>>>> {
+  const page = await client.listObjectsPaged("/", prefix, count, from);
+  if (page === null || page === undefined) throw new NoBucket();
+  return page;
+}
+
+/** Returns a prefix as objects get it. Their URLs lose slashes at the start and `./`; the query of a list does not. */
+function asInUrl(prefix: string): string {
+  return prefix.replace(/^\/+/, "").replaceAll(/(?<=^|\/)\.\//g, "");
+}
+
+/**
+ * Refuses a success that is none. The login page of a proxy would count as an empty list, and the end of an upload in parts
+ * may have an error in its body (Amazon S3, CompleteMultipartUpload).
+ */
+async function checked(answer: Response, url: string, method = "GET"): Promise<Response> {
+  const isList = /[?&]list-type=2/.test(url);
+  if (!answer.ok || !(isList || isCompletion(method, url))) return answer;
   const text = await answer.text();
-  const isWhole =
-    /<IsTruncated>true/.test(text) === /<NextContinuationToken>/.test(text) &&
-    /<ListBucketResult[\s>]/.test(text);
-  if (!isWhole) throw new CodedError("BUCKET_FAILED", "the answer is no list of objects");
+  if (isList && !isWholeList(text))
+    throw new CodedError("BUCKET_FAILED", "the answer is no list of objects");
+  if (!isList && !/<CompleteMultipartUploadResult[\s>]/.test(text))
+    throw new CodedError(
+      "BUCKET_FAILED",
+      `it did not join the parts: ${codeIn(text) ?? "no answer"}`,
+    );
   return new Response(text, answer);
+}
+
+function isWholeList(text: string): boolean {
+  const isContinued = /<NextContinuationToken>[^<]/.test(text);
+  return /<ListBucketResult[\s>]/.test(text) && /<IsTruncated>true/.test(text) === isContinued;
+}
+
+class NoBucket extends Error {
+  override toString(): string {
+    return "the bucket does not exist; create it first";
+  }
 }
 
 /** Whether an object is missing. Any other 404, such as that of a bucket that is not mounted yet, does not say so. */
 function isMissing(error: unknown): boolean {
   if (!(error instanceof S3ServiceError)) return false;
-  return codeIn(error) === "NoSuchKey";
+  return codeIn(error.body) === "NoSuchKey";
 }
 
-function codeIn({ body }: S3ServiceError): string | undefined {
+function codeIn(body: string | undefined): string | undefined {
   return /<Code>(\w+)<\/Code>/.exec(body ?? "")?.[1];
 }
 
 /** Whether a later attempt may succeed. Amazon reports an upload that stalled as a mistake of the client. */
 function mayPass(error: unknown): boolean {
-  if (!(error instanceof S3ServiceError)) return true;
-  return passing.includes(error.status) || codeIn(error) === "RequestTimeout";
+  if (!(error instanceof S3ServiceError)) return !(error instanceof NoBucket);
+  return passing.includes(error.status) || codeIn(error.body) === "RequestTimeout";
 }
 
 /** Retries transient errors after random pauses, so that hosts that failed together spread out. Throws BucketError. */

@@ -11,6 +11,10 @@ export interface S3Keys {
 
 /** Time-out of one request without its content, milliseconds. */
 const patienceMs = 60_000;
+/** Time within which the answer to a read must begin, milliseconds. A client of the host is waiting. */
+const readPatienceMs = 15_000;
+/** Time that a service has to join the parts of a file, milliseconds. It may take minutes (Amazon S3). */
+const completionMs = 20 * 60_000;
 /** Slowest rate at which content may travel, bytes per millisecond. Several parts share a line. */
 const leastBytesPerMs = 8;
 
@@ -39,12 +43,20 @@ export class S3Requests {
     const content = await bytesOf(init.body);
     headers.set("x-amz-content-sha256", createHash("sha256").update(content).digest("hex"));
     const body = content.length === 0 ? null : content;
-    const { signal } = this.#controller(content.length + askedBytes(headers));
     let url = String(input);
+    const travelMs = Math.ceil((content.length + askedBytes(headers)) / leastBytesPerMs);
+    const running = this.#controller(
+      isCompletion(method, url) ? completionMs : patienceMs + travelMs,
+    );
     for (let redirects = 0; ; redirects++) {
       const signed = await this.#signed({ method, url, headers });
-      const how = { ...init, method, headers: signed.headers, signal, body };
-      const answer = await fetch(signed.url, { ...how, redirect: "manual" });
+      // Proxies that would compress leave the length out. They also change this header, so it is not signed.
+      if (method === "HEAD") signed.headers.set("accept-encoding", "identity");
+      const how = { ...init, method, headers: signed.headers, signal: running.signal, body };
+      const silent = headers.has("range") ? abortAfter(running, readPatienceMs) : undefined;
+      const answer = await fetch(signed.url, { ...how, redirect: "manual" }).finally(() =>
+        clearTimeout(silent),
+      );
       const next = answer.headers.get("location");
       // A signature is for one host, so each request needs its own.
       if (answer.status !== 307 || next === null || redirects === redirectsMax) return answer;
@@ -66,16 +78,12 @@ export class S3Requests {
     }).sign();
   }
 
-  #controller(bytes: number): AbortController {
+  #controller(ms: number): AbortController {
     const controller = new AbortController();
     if (this.isClosed) controller.abort();
     this.#running.add(controller);
-    const ms = patienceMs + Math.ceil(bytes / leastBytesPerMs);
-    const end = (): void => {
-      this.#running.delete(controller);
-      controller.abort(new CodedError("TOO_SLOW", `no answer within ${ms / 1000} s`));
-    };
-    setTimeout(end, ms).unref();
+    controller.signal.addEventListener("abort", () => this.#running.delete(controller));
+    abortAfter(controller, ms);
     return controller;
   }
 
@@ -83,6 +91,17 @@ export class S3Requests {
     this.isClosed = true;
     for (const controller of this.#running) controller.abort();
   }
+}
+
+/** Whether a request ends an upload in parts. */
+export function isCompletion(method: string, url: string): boolean {
+  return method === "POST" && /[?&]uploadId=/.test(url);
+}
+
+function abortAfter(controller: AbortController, ms: number): NodeJS.Timeout {
+  const end = (): void =>
+    controller.abort(new CodedError("TOO_SLOW", `no answer within ${ms / 1000} s`));
+  return setTimeout(end, ms).unref();
 }
 
 async function bytesOf(body: RequestInit["body"]): Promise<Uint8Array<ArrayBuffer>> {
