@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { signaturesOf } from "../../sim/crypto.ts";
 import { SimStateStore } from "../../sim/index.ts";
+import { RefoundingDesk } from "../../src/app/committee/index.ts";
 import { fractionWrites } from "../../src/app/store/fraction-writes.ts";
+import { contestIn, hopsIn, keepContest } from "../../src/app/store/index.ts";
 import type { PublicKey } from "../../src/core/base/index.ts";
 import {
   type JoinRequest,
@@ -163,5 +165,32 @@ describe("only administrators can refound a network", () => {
     const parent = next.parent ?? assert.fail();
     const elsewhere = { ...next, parent: { ...parent, at: { ...parent.at, note: "its own" } } };
     assert.equal(founded(elsewhere, signRefounding(again, [ben, cleo])).epoch, 2);
+  });
+});
+
+describe("what a host acknowledges about a refounding is durable", () => {
+  const { network, document } = lost();
+  /** A store that makes nothing durable by itself. */
+  const idleStore = (): SimStateStore => new SimStateStore(() => undefined);
+  const deskOn = (state: SimStateStore): RefoundingDesk => {
+    const parts = { network, verifier, heads: {}, store: { state }, moveOn: () => undefined };
+    return new RefoundingDesk(parts as unknown as ConstructorParameters<typeof RefoundingDesk>[0]);
+  };
+
+  test("the document of the administrators", async () => {
+    const state = idleStore();
+    const wire = signRefounding(document, [anna, ben]);
+    assert.ok((await deskOn(state).take(wire)).ok);
+    state.restore(state.backup());
+    assert.deepEqual([...hopsIn(state, network, network.epoch)], [wire]);
+  });
+
+  test("the decision of the operator", async () => {
+    const state = idleStore();
+    keepContest(state, { document: network.group, note: document.note, signers: [] });
+    await state.flushed();
+    assert.ok((await deskOn(state).resume()).ok);
+    state.restore(state.backup());
+    assert.equal(contestIn(state), undefined);
   });
 });
