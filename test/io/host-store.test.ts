@@ -8,7 +8,7 @@ import { nameOf } from "../../src/core/dag/index.ts";
 import { blockRecord } from "../../src/core/dag/records.ts";
 import { type HostRecovery, initialState } from "../../src/core/replica/index.ts";
 import { createGuard } from "../../src/io/files/index.ts";
-import { StorageError } from "../../src/io/ports/index.ts";
+import { type OpenFile, StorageError } from "../../src/io/ports/index.ts";
 import { configOf, fullRounds } from "../support/dag-forge.ts";
 import { ruleOf } from "../support/dag-world.ts";
 
@@ -235,5 +235,71 @@ describe("recovery of what a host has signed", () => {
       assert.deepEqual(given, [true], `at horizon ${horizon}`);
       store = (await opened()).store;
     }
+  });
+});
+
+/** A disk that knows which of its files are open. */
+class WatchedDisk extends SimDisk {
+  readonly #open = new Map<OpenFile, string>();
+
+  override async open(path: string, flags: number): Promise<OpenFile> {
+    const file = await super.open(path, flags);
+    this.#open.set(file, path);
+    return { ...file, close: async () => void this.#open.delete(file) };
+  }
+
+  get openPaths(): readonly string[] {
+    return [...this.#open.values()];
+  }
+}
+
+describe("a store leaves no file open", () => {
+  let disk: WatchedDisk;
+  let state: SimStateStore;
+
+  const begin = (): void => {
+    disk = new WatchedDisk(async () => undefined);
+    state = new SimStateStore((work) => queueMicrotask(work));
+  };
+  beforeEach(begin);
+
+  async function opened(): Promise<HostStore> {
+    const { store } = await openHostStore("/data", {
+      files: disk,
+      openState: async () => state,
+      openBlobs: async () => new SimBlobStore(),
+      removeAll: async () => state.clear(),
+    });
+    return store;
+  }
+
+  test("whichever step of the disk fails", async () => {
+    const live = async (): Promise<void> => {
+      const store = await opened();
+      await store.markFailed("a test");
+      await store.close();
+    };
+    await live();
+    const { steps } = disk;
+    for (let step = 1; step <= steps; step++) {
+      begin();
+      disk.plan({ step, what: "eio" });
+      await live().catch(() => undefined);
+      assert.deepEqual(disk.openPaths, [], `step ${step}`);
+    }
+  });
+
+  test("if its state cannot be written at the end", async () => {
+    const store = await opened();
+    state.flushed = () => Promise.reject(new Error("the disk is full"));
+    await assert.rejects(store.close(), /the disk is full/);
+    assert.deepEqual(disk.openPaths, []);
+  });
+
+  test("if past batches are asked for after its end", async () => {
+    const store = await opened();
+    await store.close();
+    await assert.rejects(store.past.log, { code: "STOPPED" });
+    assert.deepEqual(disk.openPaths, []);
   });
 });
