@@ -3,7 +3,15 @@ import { createHash } from "node:crypto";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isSignedBy } from "../../src/app/signing/forms.ts";
-import { type Change, encodeHeld, messageKinds } from "../../src/core/mirror/index.ts";
+import { Author, defined } from "../../src/core/base/index.ts";
+import {
+  type Change,
+  encodeHeld,
+  fingerprint,
+  messageKinds,
+  type OrderedMessage,
+  stateKeys,
+} from "../../src/core/mirror/index.ts";
 import { JointHosts } from "../support/joint-hosts.ts";
 import { verifier } from "../support/joint-world.ts";
 import { draws, whenAll } from "../support/scope.ts";
@@ -61,6 +69,39 @@ describe("writers that sign together", () => {
       15,
     ),
   );
+
+  test("nor one that meets another signature, which is then put back", whenAll, async (t) => {
+    const { world } = hosts;
+    hosts.rule("archive", "sign:ssh:files/*");
+    const files = await Promise.all(Array.from({ length: 70 }, (_, i) => hosts.file(`${i}`, "a")));
+    await hosts.publish(...files);
+    const other = await hosts.file("0.sshsig", "another signature");
+    const [there, back] = [other, { ...other, leaf: hosts.files.get(other.path) }].map((change) => {
+      const { wire, id } = world.update("files", [change]);
+      const held = { kind: messageKinds.held, bytes: encodeHeld([id]) };
+      const all = [{ kind: messageKinds.update, bytes: wire }, held, held, held];
+      return all.map((one, author) => ({ ...one, author: Author(author) }));
+    });
+    const expect = fingerprint(defined(files[0]?.leaf, "a file"));
+    const update = world.update(
+      "files",
+      files.map((file) => ({ ...deleted(file), expect })),
+    );
+    const order = world.order.bind(world);
+    const racing = t.mock.method(world, "order", (...messages: OrderedMessage[]) => {
+      const [state, data] = [world.state, new Map(world.data)];
+      const events = order(...messages);
+      if (!world.data.has(stateKeys.update(update.id))) return events;
+      // These messages apply the deletion. Undo them, and order them between the two others.
+      racing.mock.restore();
+      world.state = state;
+      for (const key of [...world.data.keys()]) if (!data.has(key)) world.data.delete(key);
+      for (const [key, value] of data) world.data.set(key, value);
+      return order(...(there ?? []), ...messages, ...(back ?? []));
+    });
+    assert.equal(await hosts.outcomeOf(await hosts.submit(update, [0, 1, 2, 3])), "published");
+    assert.equal(hosts.files.size, 0);
+  });
 
   test("a file that is deleted soon after it appeared is gone in seconds", whenAll, async () => {
     hosts.rule("archive", "sign:ssh:files/*");

@@ -1,9 +1,11 @@
 import { setImmediate } from "node:timers/promises";
-import { type Digest, defined, limits, type PublicKey } from "../../core/base/index.ts";
-import { sha256 } from "../../core/crypto/index.ts";
+import { type Digest, defined, limits, type PublicKey, utf8 } from "../../core/base/index.ts";
+import { sha256, taggedDigest } from "../../core/crypto/index.ts";
 import {
+  decodeOutcome,
   EncodedChanges,
   encodingChanges,
+  stateKeys,
   type UpdateSource,
   updateBody,
 } from "../../core/mirror/index.ts";
@@ -65,15 +67,30 @@ export class Publisher {
       await keep(store.blobs, blobs);
       onStored?.();
       fetcher.lists.keep(digest, new EncodedChanges(bytes));
-      const body = updateBody({
-        ...{ group: network.group, publisher: by, tree, nonce },
-        changes: { digest, bytes: bytes.length },
-        ...(source === undefined ? {} : { source }),
-      });
+      const bodyWith = (nonce: string): Uint8Array =>
+        updateBody({
+          ...{ group: network.group, publisher: by, tree, nonce },
+          changes: { digest, bytes: bytes.length },
+          ...(source === undefined ? {} : { source }),
+        });
+      const body = bodyWith(source === undefined ? nonce : this.#unspent(nonce, bodyWith));
       const { name } = defined(this.#signing.keys.get(by), "a key that signs");
       await this.#signing.sign({ key: name, wanted: { kind: "update", body } }, isGone);
     } finally {
       this.#reserve(blobs, -1);
+    }
+  }
+
+  /**
+   * Returns the first nonce of a chain whose update has met no conflict. Such an update cannot be sent again,
+   * although the same changes may fit later. All writers see the same outcomes, so they take the same nonce.
+   */
+  #unspent(first: string, bodyWith: (nonce: string) => Uint8Array): string {
+    for (let nonce = first; ; nonce = sha256(utf8(nonce)).slice(0, first.length)) {
+      const id = taggedDigest("update", bodyWith(nonce));
+      const stored = this.#of.store.state.get(stateKeys.update(id));
+      const record = stored && decodeOutcome(stored);
+      if (record?.ok !== true || record.value.outcome !== "conflict") return nonce;
     }
   }
 

@@ -4,9 +4,7 @@ import {
   defined,
   type PublicKey,
   type Steps,
-  utf8,
 } from "../../core/base/index.ts";
-import { sha256 } from "../../core/crypto/index.ts";
 import {
   type Change,
   type KeyRule,
@@ -39,8 +37,6 @@ const againMs = 180_000;
 /** `Release` files of an update whose last signatures are compared: each takes time whenever something is signed. */
 const releasesMax = 200;
 const pathsPerStep = 1000;
-/** A look into the state takes as long as so many paths. */
-const lookupWork = 10;
 
 /** What an update takes up while it is signed, and how often that took too long. */
 type WaitingUpdate = Pick<Parameters<typeof turnsOf>[0][number], "publisher" | "size" | "failures">;
@@ -189,27 +185,12 @@ export class SignedUpdates {
     });
     // To store many files can take long.
     endMs = Number.POSITIVE_INFINITY;
-    const nonce = await runInSlices(nonceOf(id, signed.changes, now));
     await this.#publisher.publish({
-      ...{ tree, baseHeight, nonce, signed, by: first.key, isGone },
+      ...{ tree, baseHeight, nonce: id.slice(0, 32), signed, by: first.key, isGone },
       source: { kind: signedSource, url: id, observers: 0 },
       onStored: goOn,
     });
   }
-}
-
-/**
- * The nonce of what the writers publish for an update. A signature that they expect to remove may be replaced, which is a
- * conflict, and put back. Then they need another update than the one that failed.
- */
-function* nonceOf(id: Digest, changes: readonly Change[], now: PresentTree): Steps<string> {
-  let newestMs = 0;
-  for (const { path, leaf, expect } of changes) {
-    const isExpected = leaf === undefined && expect !== "anything";
-    if (isExpected) newestMs = Math.max(newestMs, now.changedMs(path));
-    yield isExpected ? lookupWork : 1;
-  }
-  return sha256(utf8(`${id} ${newestMs}`)).slice(0, 32);
 }
 
 const inRelease = (path: string): string => madeBeside("openpgp", path)[0] ?? path;
