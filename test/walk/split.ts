@@ -56,16 +56,6 @@ async function compare(world: World, host: string): Promise<void> {
       sameText(await operate(world, host, "cat", `${tree}/${path}`), text, `${tree}/${path}`);
 }
 
-/** Waits until a new group has confirmed its state. Until then, one that was off for days is rightly called stale. */
-function vouched(world: World, host: string): Promise<void> {
-  const isFresh = (): Promise<boolean> =>
-    operate(world, host, "ls").then(
-      () => true,
-      (error: unknown) => !String(error).includes("[STALE]"),
-    );
-  return until(isFresh, 2000, `the group of ${host} vouches for its state`);
-}
-
 /** The network splits into two halves. Both have all of the past, and can take over what the other publishes. */
 async function split(world: World, random: Prng): Promise<void> {
   const { writers } = world.model;
@@ -78,7 +68,6 @@ async function split(world: World, random: Prng): Promise<void> {
   const key = ["--key", world.net.publisherKey];
   const texts = [`${random.next()}`, `${random.next()}`];
   for (const [i, [host = ""]] of [a, b].entries()) {
-    await vouched(world, host);
     await compare(world, host);
     const tree = await world.tree(new Map([["f", texts[i] ?? ""]]));
     await operate(world, host, "publish", tree, `half${i}`, ...key);

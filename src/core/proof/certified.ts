@@ -22,12 +22,14 @@ export function certifiedBy(
   const own = verifyNote(note, { ...network, verifier });
   assert(!own.ok || own.value.signers.length >= network.quorum, "a quorum cosigned the checkpoint");
   if (own.ok && isSinceStart(own.value, network.parent?.at)) return own;
-  for (const { parent, startMs } of lineageOf(network)) {
+  for (const next of lineageOf(network)) {
+    const { parent } = next;
     if (parent === undefined) continue;
     const before = verifyNote(note, { ...parent.network, verifier });
     const isCertified = !before.ok || before.value.signers.length >= parent.network.quorum;
     assert(isCertified, "a quorum of the earlier committee cosigned the checkpoint");
-    if (before.ok && isUpToEnd(before.value, parent.at)) return ok(capLease(before.value, startMs));
+    if (before.ok && isUpToEnd(before.value, parent.at))
+      return ok(capLease(before.value, endOfParentMs(next, verifier)));
   }
   return own.ok ? fail("OTHER_EPOCH", "another committee certifies logs of this size") : own;
 }
@@ -49,6 +51,16 @@ function isUpToEnd({ checkpoint }: CertifiedCheckpoint, end: NetworkParent["at"]
 
 /** Tolerated skew of a committee's clocks at the end of its epoch, seconds. */
 const clockSkewS = 60;
+
+/**
+ * When the committee before a network ended. A group begins at the time of the last commit, which is long ago in a quiet
+ * network. Its members have signed a checkpoint whose lease shows that the parent still worked then.
+ */
+function endOfParentMs({ parent, group, startMs }: Network, verifier: Verifier): number {
+  if (parent === undefined || parent.network.group === group) return startMs;
+  const last = verifyNote(parent.at.note, { ...parent.network, verifier });
+  return Math.max(startMs, last.ok ? 1000 * last.value.leaseS : 0);
+}
 
 /** Caps a lease at the end of its committee's epoch: an old committee cannot vouch for a later time. */
 function capLease(certified: CertifiedCheckpoint, endMs: number): CertifiedCheckpoint {
