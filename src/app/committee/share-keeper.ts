@@ -106,7 +106,9 @@ export class ShareKeeper implements Service {
     }
     const hasOldKeys = heldKeys(this.#of).size > 0;
     if (this.#hasOldKeys && !hasOldKeys)
-      await eraseOldKeys(keysDirectory, { network, nodeKey: nodeKey.publicKey });
+      await eraseOldKeys(keysDirectory, { network, nodeKey: nodeKey.publicKey }).catch(
+        (error: unknown) => log.error({ reason: String(error) }, "cannot erase old keys"),
+      );
     this.#hasOldKeys = hasOldKeys;
   }
 

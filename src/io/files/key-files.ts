@@ -45,8 +45,20 @@ export async function createSecretFile(path: string, content: string | Uint8Arra
   await syncDirectory(dirname(path));
 }
 
-/** Erases a key as far as the file system allows: overwrites the file, syncs it, unlinks it and syncs the directory. */
+/**
+ * Erases a key as far as the file system allows: overwrites the file, syncs it, unlinks it and syncs the directory. Several
+ * callers may erase it at once.
+ */
 export async function eraseKeyFile(path: string): Promise<void> {
+  await overwrite(path)
+    .then(() => unlink(path))
+    .catch((error: NodeJS.ErrnoException) => {
+      if (error.code !== "ENOENT") throw error;
+    });
+  await syncDirectory(dirname(path));
+}
+
+async function overwrite(path: string): Promise<void> {
   const handle = await open(path, constants.O_RDWR | constants.O_NOFOLLOW);
   try {
     const { size } = await handle.stat();
@@ -55,8 +67,6 @@ export async function eraseKeyFile(path: string): Promise<void> {
   } finally {
     await handle.close();
   }
-  await unlink(path);
-  await syncDirectory(dirname(path));
 }
 
 /** Creates a key in memory only. */
