@@ -65,7 +65,10 @@ class MemoryLinks implements Pick<Links, keyof Links> {
       const known = there.#authorOf(this.#key);
       const isWelcome = known !== undefined && !there.#isBanned(known) && !this.#isBanned(author);
       if (!isWelcome) return this.#dial(author);
+      // Nothing arrives at a process that is killed meanwhile.
+      const arrived = there.#life.atEnd(() => this.#dial(author));
       new Way(this.#life, there.#life).send(() => {
+        arrived();
         if (this.#isClosed) return;
         if (there.#isClosed) return this.#dial(author);
         const [mine, theirs] = [this.#adopt(author, there), there.#adopt(known, this)];
