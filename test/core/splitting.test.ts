@@ -5,6 +5,7 @@ import { type Evidence, encodeEvidence, judge } from "../../src/core/accountabil
 import { Author } from "../../src/core/base/index.ts";
 import { encode } from "../../src/core/codec/index.ts";
 import { type Opinion, signStatement } from "../../src/core/opinion/index.ts";
+import { certifiedBy } from "../../src/core/proof/index.ts";
 import type { CertifiedPoint, JoinRecord } from "../../src/core/replica/index.ts";
 import { proposeSplit } from "../../src/core/replica/split-plan.ts";
 import { type SplitEffect, Splitting } from "../../src/core/replica/splitting.ts";
@@ -202,6 +203,23 @@ describe("a founded group", () => {
       return group.value.group;
     });
     assert.equal(new Set([...groups, network.group]).size, 3);
+  });
+
+  test("the lease of a quiet network holds in its group, up to that of the plan", () => {
+    const dayS = 1_700_000_000 + 86_400;
+    const noteAt = (timeS: number): string =>
+      noteOf(cast, { origin: network.origin, epoch: 0, size: 6, root: logOf(6).root, timeS });
+    const quiet = planOf({ parent: { ...parentOf(), note: noteAt(dayS) } });
+    const joins = all.map((one) => [one, signJoin(quiet, 0, signer(`w${one} node`))] as const);
+    const group = read(encodeGroup(quiet, 0, new Map(joins)));
+    assert.ok(group.ok);
+    const fraction = fractionOf(network, group.value);
+    assert.ok(fraction.ok);
+    const leases = [dayS, dayS + 3600].map((timeS) => {
+      const seen = certifiedBy({ network: fraction.value, verifier }, noteAt(timeS));
+      return seen.ok && seen.value.leaseS;
+    });
+    assert.deepEqual(leases, [dayS, dayS + 60]);
   });
 
   test("a group without the valid signature of each member is refused", () => {

@@ -13,7 +13,7 @@ import {
 import { listKeys } from "../../src/cli/keys-commands.ts";
 import { Author, type Digest } from "../../src/core/base/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
-import { createKeyFile, loadKeyFile } from "../../src/io/files/index.ts";
+import { createKeyFile, eraseKeyFile, loadKeyFile } from "../../src/io/files/index.ts";
 
 describe("key files", () => {
   let directory: string;
@@ -70,6 +70,13 @@ describe("key files", () => {
     await markEntered(keys, of);
     await markEntered(keys, { group, epoch: 2 });
     assert.equal(await hasMoved(0), true, "it may have signed in the later epoch");
+  });
+
+  test("two callers erase a key at once", async () => {
+    const path = join(directory, "old.json");
+    await createKeyFile(path, "publisher");
+    await Promise.all([eraseKeyFile(path), eraseKeyFile(path)]);
+    await assert.rejects(stat(path), { code: "ENOENT" });
   });
 
   test("a key with the wrong role is refused", async () => {

@@ -260,13 +260,13 @@ export function logOf(size: number, isForged = false) {
 /** A checkpoint with the cosignatures of the first `count` writers. */
 export function noteOf(
   { network, signer }: Pick<Cast, "network" | "signer">,
-  checkpoint: Checkpoint,
+  { timeS = 1_700_000_000, ...checkpoint }: Checkpoint & { readonly timeS?: number },
   count = network.quorum,
 ): string {
   const cosignatures = network.cosigners
     .slice(0, count)
     .map(({ name }, i) =>
-      cosign(checkpoint, { name, signer: signer(`w${i} cosign`), timeS: 1_700_000_000 + i }),
+      cosign(checkpoint, { name, signer: signer(`w${i} cosign`), timeS: timeS + i }),
     );
   return writeNote(checkpoint, cosignatures, network.cosigners);
 }
