@@ -50,6 +50,12 @@ export const walkMutants = [
     put: "return new Uint8Array(await answer.arrayBuffer());\n    }\n    catch (error) { if (error.status === 404) return undefined;",
     also: [
       ...["io/storage/claimed-bucket.js", "if (bytes === undefined)", "if (false)"],
+      ...["io/storage/claimed-bucket.js", "if (this.#seen === undefined)", "if (false)"],
+      ...[
+        "io/storage/claimed-bucket.js",
+        "async remove(name) {\n        await this.#look();",
+        "async remove(name) {",
+      ],
       ...["io/storage/blob-store.js", "this.cold?.distrust(", "this.cold?.forget("],
     ],
     says: "every 404 of a bucket means that the object is gone",

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdtemp, open as openFile, rm } from "node:fs/promises";
+import { mkdtemp, open as openFile, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -56,6 +56,11 @@ describe("mishaps with a bucket lose nothing", () => {
 
   const settled = ({ cold }: FileBlobStore) =>
     until(() => cold?.report().isSettled === true, 20_000, "nothing is left to move");
+
+  function moveBack(store: FileBlobStore): Promise<void> {
+    (store.cold ?? assert.fail("a bucket")).target = "disk";
+    return settled(store);
+  }
 
   async function troubleOf({ cold }: FileBlobStore): Promise<string> {
     await until(() => cold?.report().trouble !== undefined, 20_000, "trouble is reported");
@@ -142,11 +147,49 @@ describe("mishaps with a bucket lose nothing", () => {
     const all = await moved();
     bucket.files.delete("owner");
     await rm(join(work, "a", "blobs", "owner"));
+    const other = { bucket: new LastingBucket() };
+    assert.match(await during(troubleOf, other), /put \[blobs\] s3 back as it was/);
     await during(async (store) => {
       await areReadable(store, all);
       await settled(store);
     });
     assert.equal(String(bucket.files.get("owner")), "a");
+  });
+
+  test("another host takes over the data and the prefix", async () => {
+    const all = await moved();
+    await rename(join(work, "a"), join(work, "b"));
+    assert.match(await during(troubleOf, { owner: "b" }), /delete that object/);
+    bucket.files.delete("owner");
+    await during((store) => settled(store).then(() => areReadable(store, all)), { owner: "b" });
+  });
+
+  test("a pack that comes back wrong once is asked for again", async (t) => {
+    const all = await moved();
+    const get = bucket.get.bind(bucket);
+    const wrong = t.mock.method(
+      bucket,
+      "get",
+      async (...[name, from, to]: Parameters<typeof get>) => {
+        if (!name.startsWith("packs/")) return get(name, from, to);
+        wrong.mock.restore();
+        return randomBytes(to - from);
+      },
+    );
+    await during(moveBack);
+    await during((store) => areReadable(store, all), { bucket: undefined });
+  });
+
+  test("a pack that is lost is reported, and then keeps the host in the bucket no longer", async () => {
+    const all = await moved();
+    bucket.files.delete("packs/00000000.log");
+    await during(async (store) => {
+      (store.cold ?? assert.fail("a bucket")).target = "disk";
+      assert.match(await troubleOf(store), /00000000.log is missing .* fsck --repair/);
+      assert.equal(all.filter((digest) => !store.has(digest)).length, 2);
+    });
+    await during(settled);
+    await during((store) => areReadable(store, all.slice(3)), { bucket: undefined });
   });
 
   test("an object that seemed to be gone is not deleted", async (t) => {
@@ -182,13 +225,7 @@ describe("mishaps with a bucket lose nothing", () => {
   test("damaged objects do not replace sound files on the way back to the disk", async () => {
     const all = await moved({ cacheBytes: 1e9 });
     for (const name of bucket.content) bucket.files.get(name)?.fill(7, 100, 108);
-    await during(
-      async (store) => {
-        (store.cold ?? assert.fail("a bucket")).target = "disk";
-        await settled(store);
-      },
-      { cacheBytes: 1e9 },
-    );
+    await during(moveBack, { cacheBytes: 1e9 });
     assert.deepEqual([...bucket.files.keys()], []);
     await loseIndex();
     await during((store) => areReadable(store, all), { bucket: undefined });

@@ -195,7 +195,7 @@ test("one missing object keeps no other file in the bucket", async () => {
       cold.report().trouble ?? "",
       new RegExp(`^memory: ${lost} is missing.*fsck --repair`),
     );
-    assert.equal(cold.report().files, 1);
+    assert.deepEqual(bucket.content, []);
     const others = blobs.filter(({ digest }) => large(digest) !== lost);
     for (const blob of others) assert.ok(await read(store, blob));
   });

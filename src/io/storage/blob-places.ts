@@ -10,6 +10,14 @@ export function packName(segment: number): string {
   return `packs/${segmentName(segment)}`;
 }
 
+/**
+ * Whether an object of a bucket is a file of a blob store. The number of a pack has five digits at most, since every pack
+ * before it takes a file on the disk.
+ */
+export function isColdName(name: string): boolean {
+  return /^(packs\/000[0-9a-f]{5}\.log|large\/[0-9a-f]{64})$/.test(name);
+}
+
 /** The reverse of {@link packName}. */
 export function packNumber(name: string): number {
   return Number.parseInt(name.slice("packs/".length), 16);

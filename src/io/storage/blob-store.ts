@@ -49,7 +49,8 @@ export async function openBlobStore(
 ): Promise<FileBlobStore> {
   const mark = index.get(packedUntil);
   if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
-  const claimed = bucket && new ClaimedBucket(bucket, { directory, owner });
+  const claimed =
+    bucket && new ClaimedBucket(bucket, { directory, owner, moved: new ColdIndex(index) });
   const cold =
     claimed && new ColdFiles(directory, { cacheBytes: 0, ...kept, index, bucket: claimed });
   await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });

@@ -3,6 +3,7 @@ import { rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
+import { isColdName } from "./blob-places.ts";
 
 /** Name of the object that says whose files the others are, and of the file that says that it was written. */
 const ownerName = "owner";
@@ -10,6 +11,12 @@ const ownerBytesMax = 256;
 
 /** The file that exists while the blob store in a directory has content in a bucket. */
 export const claimPath = (directory: string): string => join(directory, ownerName);
+
+/** What a blob store knows of its files in the bucket. */
+interface Moved {
+  readonly isEmpty: boolean;
+  sizeOf(name: string): number | undefined;
+}
 
 /**
  * A bucket that is used only while it is the right one. Under a mistyped prefix every file would seem lost, and two hosts
@@ -20,16 +27,21 @@ export class ClaimedBucket implements Bucket {
   readonly #bucket: Bucket;
   readonly #directory: string;
   readonly #owner: string;
+  readonly #moved: Moved;
   /** What the bucket last said: it names this owner, or nobody yet. */
   #seen: "ours" | "free" | undefined;
   #looking: Promise<boolean> | undefined;
   #claiming: Promise<void> | undefined;
 
-  constructor(bucket: Bucket, of: { readonly directory: string; readonly owner: string }) {
+  constructor(
+    bucket: Bucket,
+    of: { readonly directory: string; readonly owner: string; readonly moved: Moved },
+  ) {
     this.where = bucket.where;
     this.#bucket = bucket;
     this.#directory = of.directory;
     this.#owner = of.owner;
+    this.#moved = of.moved;
   }
 
   /** Makes sure that the bucket names this owner. Throws BucketError. */
@@ -71,7 +83,7 @@ export class ClaimedBucket implements Bucket {
     const path = claimPath(this.#directory);
     const named = await this.#bucket.get(ownerName, 0, ownerBytesMax);
     this.#seen = undefined;
-    if (named === undefined && existsSync(path))
+    if (named === undefined && (await this.#lacksContent()))
       throw new BucketError(
         this.where,
         `the content that this host moved to a bucket is not here: put [blobs] s3 back as it was; if the content is lost, stop the host, and remove ${path} and data/state`,
@@ -87,6 +99,15 @@ export class ClaimedBucket implements Bucket {
     }
     this.#seen = named === undefined ? "free" : "ours";
     return named !== undefined;
+  }
+
+  /** Whether content was moved, and none of it is here. Earlier releases named no owner, and an operator may delete it. */
+  async #lacksContent(): Promise<boolean> {
+    const { isEmpty } = this.#moved;
+    if (isEmpty && !existsSync(claimPath(this.#directory))) return false;
+    for await (const { name, bytes } of this.#bucket.list())
+      if (isEmpty ? isColdName(name) : this.#moved.sizeOf(name) === bytes) return false;
+    return true;
   }
 
   async #draft(): Promise<string> {

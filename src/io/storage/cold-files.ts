@@ -4,17 +4,12 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { syncDirectory, writeWhole } from "../files/index.ts";
 import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
-import { packName, packNumber } from "./blob-places.ts";
+import { isColdName, packName, packNumber } from "./blob-places.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdIndex } from "./cold-index.ts";
 
 /** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
 const broughtAtOnce = 1024 * 1024;
-/**
- * Names of this store's files. Others in the bucket are ignored. The number of a pack has five digits at most, since
- * every pack before it takes a file on the disk.
- */
-const namePattern = /^(packs\/000[0-9a-f]{5}\.log|large\/[0-9a-f]{64})$/;
 /** Time for which a file stays on the disk after its last use, milliseconds. */
 const usedMs = 30_000;
 /** Files whose last use is remembered. */
@@ -33,6 +28,8 @@ export interface FinishedFiles {
   isSound(name: string): Promise<boolean>;
   /** Whether the disk alone has all of a file, undamaged. */
   isHere(name: string, size: number): Promise<boolean>;
+  /** Whether every blob in a file can be read. The store forgets the others. */
+  hasAllBlobs(name: string, size: number): Promise<boolean>;
 }
 
 /**
@@ -51,6 +48,8 @@ export class ColdFiles {
   readonly #used = new Map<string, number>();
   /** Ranges that are being restored. */
   readonly #bringing = new Map<string, Promise<boolean>>();
+  /** Files that did not come back whole. They are reported until the host is stopped for the repair. */
+  readonly #lost = new Set<string>();
   #running: Promise<void> = Promise.resolve();
   #givingRoom: Promise<void> = Promise.resolve();
   #wake: () => void = () => undefined;
@@ -94,7 +93,7 @@ export class ColdFiles {
   async recover(): Promise<void> {
     let packs = 0;
     for await (const { name, bytes } of this.#bucket.list()) {
-      if (!namePattern.test(name)) continue;
+      if (!isColdName(name)) continue;
       const isPack = name.startsWith("packs/");
       if (isPack) packs = Math.max(packs, 1 + packNumber(name));
       // A longer file was written to after it was copied.
@@ -376,16 +375,14 @@ export class ColdFiles {
   async #moveBack(files: FinishedFiles): Promise<void> {
     const names = [...this.#index.entries()].filter(([, size]) => size !== undefined);
     this.#waiting = names.length;
-    const lacking: string[] = [];
     for (const [name, size = 0] of names) {
       if (this.target !== "disk" || this.#stop.signal.aborted) return;
       await this.#takeBack(files, name, size);
-      if (this.#index.sizeOf(name) === undefined) this.#waiting--;
-      else lacking.push(name);
+      this.#waiting--;
     }
     this.#isMore = false;
     await this.#removeAll();
-    const [first, ...more] = lacking;
+    const [first, ...more] = this.#lost;
     if (first === undefined) {
       this.#localBytes = 0;
       return this.#bucket.release();
@@ -397,10 +394,16 @@ export class ColdFiles {
 
   /** A file leaves the bucket only once it is sound on the disk. If it is so already, the object cannot be better. */
   async #takeBack(files: FinishedFiles, name: string, size: number): Promise<void> {
-    const isHere =
-      (await files.isHere(name, size)) ||
-      ((await this.#bringAll(name, size)) && (await files.isSound(name)));
-    if (!isHere) return;
+    if (!(await files.isHere(name, size))) {
+      await this.#bringAll(name, size);
+      if (this.#stop.signal.aborted) return;
+      const isWhole = await files.hasAllBlobs(name, size);
+      if (this.#index.isLeaving(name)) return;
+      if (!isWhole) {
+        this.#lost.add(name);
+        return this.distrust(name);
+      }
+    }
     await syncFile(this.#path(name));
     this.forget(name);
   }

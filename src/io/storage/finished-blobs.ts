@@ -59,11 +59,25 @@ export class FinishedBlobs implements FinishedFiles {
     return true;
   }
 
+  async hasAllBlobs(name: string, size: number): Promise<boolean> {
+    if (digestIn(name) !== undefined) return this.isSound(name);
+    if (await this.isHere(name, size)) return true;
+    let isWhole = true;
+    for await (const [digest, place] of this.#index.entries())
+      if (place.kind === "packed" && place.position.segment === packNumber(name))
+        isWhole = (await this.#isReadable(digest)) && isWhole;
+    return isWhole;
+  }
+
   /** Verifies a large blob, and writes it out if it is a recipe. Packs need no check, since each record has a checksum. */
   async isSound(name: string): Promise<boolean> {
     const digest = digestIn(name);
     if (digest === undefined) return true;
     await this.#store.writeOut(digest);
+    return this.#isReadable(digest);
+  }
+
+  async #isReadable(digest: Digest): Promise<boolean> {
     try {
       const range = { start: 0, end: this.#store.size(digest) ?? 0, isAhead: false };
       for await (const _ of this.#store.lend(digest, range));
