@@ -10,6 +10,7 @@ import {
 import { firstEpochOf, lineageOf, type Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import { messageKinds, stateKeys } from "../../core/mirror/index.ts";
+import { certifiedBy } from "../../core/proof/index.ts";
 import {
   describeGroup,
   type GroupRow,
@@ -17,6 +18,7 @@ import {
   readGroup,
   readPlan,
   type SplitParent,
+  type SplitPlan,
 } from "../../core/split/index.ts";
 import type { StateStore } from "../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
@@ -24,6 +26,9 @@ import type { PlanRow, SplitsReport } from "../gateway/index.ts";
 import type { Role, WriterRole } from "../loop/index.ts";
 import type { Heads } from "../replication/index.ts";
 import { type Archive, splitsIn, stateIn } from "../store/index.ts";
+
+/** How far the lease in a plan may be ahead of this host's clock, milliseconds. */
+const leaseAheadMs = 3_600_000;
 
 interface SplitParts {
   readonly network: Network;
@@ -108,9 +113,7 @@ export class SplitDesk {
     }
     const splitAfterMs = config.opinion.split_after_s * 1000;
     const plan = await writer.proposeSplit({ parent, proofs, splitAfterMs, friend });
-    if (!plan.ok) return plan;
-    writer.push({ type: "split-plan", wire: plan.value.wire });
-    return this.#join(plan.value.id);
+    return plan.ok ? this.#join(plan.value) : plan;
   }
 
   #parent(): SplitParent | undefined {
@@ -132,20 +135,26 @@ export class SplitDesk {
     const plan = what instanceof Uint8Array ? readPlan(what, { network, verifier }) : ok(known);
     if (!plan.ok) return plan;
     if (plan.value === undefined) return fail("NOT_FOUND", "no such plan is known here");
-    const { id, wire, parent } = plan.value;
-    if (parent.size < (heads.newest?.due.size ?? 0))
+    if (plan.value.parent.size < (heads.newest?.due.size ?? 0))
       return fail(
         "OUTDATED_PLAN",
         "this host has newer certified updates than the plan, and they would be lost; propose another plan on this host: smalti split propose",
       );
-    this.#parts.writer?.push({ type: "split-plan", wire });
-    return this.#join(id);
+    return this.#join(plan.value);
   }
 
-  #join(id: Digest): Result<{ readonly id: Digest }> {
-    const { writer } = this.#parts;
+  #join({ id, wire, parent }: SplitPlan): Result<{ readonly id: Digest }> {
+    const { writer, network, verifier } = this.#parts;
     if (writer === undefined)
       return fail("NOT_A_WRITER", "this host is a reader; only writers take part in a split");
+    // Clients of the new group let the old one vouch until this lease.
+    const last = certifiedBy({ network, verifier }, parent.note);
+    if (last.ok && 1000 * last.value.leaseS > Date.now() + leaseAheadMs)
+      return fail(
+        "BAD_REQUEST",
+        "the checkpoint of the plan is dated in the future, or the clock of this host is slow; compare the clocks: smalti clock",
+      );
+    writer.push({ type: "split-plan", wire });
     writer.push({ type: "split-join", plan: id });
     return ok({ id });
   }
