@@ -118,7 +118,7 @@ const alone = /\/(s3-bucket|free-ports)\.test\.js$/;
 const filesPerProcess = 8;
 
 /**
- * Unit tests share processes, since loading the modules takes longer than most of them: one for each processor for the
+ * Unit tests share processes, since loading the modules takes longer than most of them: a few for the
  * core, which is pure, and one for every few other files. Tests with real processes need one of their own. Node runs files
  * in the order of their names.
  */
@@ -129,7 +129,7 @@ function together(files) {
   const shared = files.filter((file) => isIn("io")(file) && !alone.test(file));
   const others = files.filter((file) => !pure.includes(file) && !shared.includes(file));
   return [
-    ...dealt(pure, availableParallelism()),
+    ...dealt(pure, availableParallelism() + 1),
     ...dealt(shared, Math.ceil(shared.length / filesPerProcess)),
     ...others.sort((a, b) => rank(a) - rank(b)).map((file) => [file]),
   ]
@@ -344,8 +344,9 @@ if (what === "all")
     packaged,
   );
 else if (what === "quick")
+  // Many of these mostly wait, and need enough others beside them to keep the processors busy to the end.
   await sideBySide(
-    [units, included(small), { concurrency: availableParallelism() }],
+    [units, included(small), { concurrency: 2 * availableParallelism() + 1 }],
     [
       "simulated worlds, one story over real processes, and real, unmodified clients",
       [
@@ -354,7 +355,7 @@ else if (what === "quick")
         ...testFiles("test/story"),
         "dist/test/clients/clients.test.js",
       ],
-      { concurrency: availableParallelism(), ...manyProcesses },
+      { concurrency: availableParallelism() + 1, ...manyProcesses },
     ],
   );
 else await suite(units, included(small));
