@@ -122,7 +122,8 @@ describe("blob store", () => {
     const bucket: Bucket = {
       where: "a hostile service",
       put: async () => undefined,
-      get: async (_, start, end) => Buffer.alloc(end - start, "x"),
+      get: async (name, start, end) =>
+        name === "owner" ? undefined : Buffer.alloc(end - start, "x"),
       remove: async () => undefined,
       async *list() {
         for (const name of [

@@ -5,7 +5,7 @@ import { after, afterEach, before, beforeEach, describe, test } from "node:test"
 import { type RunningNode, startNode } from "../../src/app/node/index.ts";
 import { dataFormat, migrateData } from "../../src/app/store/index.ts";
 import { type Ran, smalti, until } from "../support/net.ts";
-import { unpackRelease } from "../support/released.ts";
+import { turnWith, unpackRelease } from "../support/released.ts";
 
 for (const { release, format, tail, text, hasRegisters } of [
   { release: "dfc8607", format: 0, tail: 3, text: "second\n", hasRegisters: false },
@@ -13,6 +13,7 @@ for (const { release, format, tail, text, hasRegisters } of [
 ])
   describe(`a network that release ${release} wrote`, () => {
     let work: string;
+    let endTurn: () => Promise<void>;
     let writer: RunningNode;
     let reader: RunningNode;
     let expected: { readonly height: number; readonly stateDigest: string; readonly epoch: number };
@@ -27,6 +28,7 @@ for (const { release, format, tail, text, hasRegisters } of [
     const state = (): readonly string[] => ["--state", join(work, "state"), "--from", writer.http];
 
     before(async () => {
+      endTurn = await turnWith(release);
       work = await unpackRelease(release);
       expected = JSON.parse(await readFile(join(work, "expected.json"), "utf8"));
       writer = await startNode(join(work, "net", "w0"));
@@ -37,6 +39,7 @@ for (const { release, format, tail, text, hasRegisters } of [
     after(async () => {
       await reader?.stop();
       await writer?.stop();
+      await endTurn();
       await rm(work, { recursive: true, force: true });
     });
 

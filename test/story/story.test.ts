@@ -6,11 +6,12 @@ import type { EpochReport, HostStatus } from "../../src/app/gateway/index.ts";
 import { freePorts } from "../../src/app/setup/ports.ts";
 import { joinerOf } from "../support/joiner.ts";
 import { type HostProcess, Net, until } from "../support/net.ts";
-import { unpackRelease } from "../support/released.ts";
+import { turnWith, unpackRelease } from "../support/released.ts";
 
 /** One network lives through everything that smalti does, in real processes. Each step needs the ones before. */
 describe("the story of a network", () => {
   let work: string;
+  let endTurn: () => Promise<void>;
   let net: Net;
   const writers: HostProcess[] = [];
   let reader: HostProcess;
@@ -41,6 +42,7 @@ describe("the story of a network", () => {
     );
 
   before(async () => {
+    endTurn = await turnWith("72dbc73");
     const ports = await freePorts(5);
     const taken: number[] = [];
     work = await unpackRelease("72dbc73", () => {
@@ -70,6 +72,7 @@ describe("the story of a network", () => {
   after(async () => {
     await Promise.all(writers.map((one) => one.end("SIGKILL")));
     await net?.stop();
+    await endTurn();
     await rm(work, { recursive: true, force: true });
   });
 

@@ -4,6 +4,9 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import type { PublicKey } from "../../src/core/base/index.ts";
+import { lockIdentity } from "../../src/io/files/index.ts";
+import { until } from "./until.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 
@@ -26,6 +29,17 @@ export async function unpackRelease(
     );
   }
   return work;
+}
+
+/** Waits until no other test runs the hosts of a release: only one process may have their keys. Returns how to end the turn. */
+export async function turnWith(release: string): Promise<() => Promise<void>> {
+  let lock: Awaited<ReturnType<typeof lockIdentity>> | undefined;
+  const isMine = async (): Promise<boolean> => {
+    lock = await lockIdentity(`test-${release}` as PublicKey).catch(() => undefined);
+    return lock !== undefined;
+  };
+  await until(isMine, 600_000, `no other test runs the hosts of ${release}`);
+  return async () => lock?.release();
 }
 
 /** The build of an earlier release, in a directory of its own. */
