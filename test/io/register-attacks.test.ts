@@ -298,18 +298,19 @@ describe("the hand-over to a new committee while one old member lies", () => {
       const refounded = { timeMs: 1, document: "0".repeat(64) as Digest, signers: [] };
       return { ...network, parent: { ...parent, at: { ...parent.at, refounded } } };
     };
-    let asked = 0;
+    const asked = new Map<number, number>();
     // Two of four members are gone for good. The other new ones are there, and have nothing.
     const isGone: Lie = (author) => {
-      if (author === 7) asked++;
+      asked.set(author, (asked.get(author) ?? 0) + 1);
       return author === 2 || author === 3 ? new Error("gone") : undefined;
     };
     const hosts = await takeOver(net, isGone, lost);
     await until(() => heldAt(hosts.stores[4], "x") !== undefined);
     while (hosts.nowMs <= 30_000) {
       assert.equal(hosts.desks[4]?.isReady, false);
-      const before = asked;
-      await until(() => asked > before);
+      // The second question shows that the first was answered.
+      const before = new Map(asked);
+      await until(() => [5, 6, 7].every((i) => (asked.get(i) ?? 0) > (before.get(i) ?? 0) + 1));
       hosts.nowMs += 4000;
     }
     await until(() => hosts.desks[4]?.isReady === true);

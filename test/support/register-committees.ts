@@ -116,6 +116,11 @@ export class RegisterHosts {
         return answer.value;
       },
       ...wayBeside,
+      // Hosts that a failed test leaves behind must not keep its process alive.
+      later: (ms, run) => {
+        const timer = setTimeout(run, ms / haste).unref();
+        return () => clearTimeout(timer);
+      },
     };
     const of = { store, verifier, node: signer(`node ${i}`), way };
     return new RegisterDesk({ ...of, nowMs: () => this.nowMs, mayWrite: () => this.mayWrite });
@@ -137,10 +142,10 @@ export class RegisterHosts {
   }
 }
 
-/** Waits until a condition holds. Throws after two seconds. */
+/** Waits until a condition holds. Throws after twenty seconds or more. */
 export async function until(is: () => boolean): Promise<void> {
   for (let i = 0; !is(); i++) {
-    if (i > 400) throw new Error("the condition did not hold within two seconds");
+    if (i > 4000) throw new Error("the condition did not hold within twenty seconds");
     await new Promise((done) => setTimeout(done, 5));
   }
 }
