@@ -122,7 +122,7 @@ const near = [
   [/joint|signings|secret\/(numbers|frost)/, ["frost", "joint-key"]],
   [/embargo|core\/secret/, ["embargo", "dealing"]],
   [
-    /storage\/(recipe|draft-recipe|large-|receiving|cold-files)/,
+    /storage\/(recipe|draft-recipe|large-|receiving|cold-)/,
     ["recipes", "blob-store", "cold-files"],
   ],
   [/\/registers?\//, ["register-server", "register-attacks", "register-desk", "registers"]],

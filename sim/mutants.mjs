@@ -527,7 +527,7 @@ export const mutants = [
     says: "the end of what came is not written",
   },
   {
-    file: "io/storage/cold-files.js",
+    file: "io/storage/cold-cache.js",
     find: " || found.nlink > 1",
     put: "",
     says: "recipes: the base is freed before the recipe is written out",

@@ -338,7 +338,7 @@ export class FileBlobStore implements BlobStore {
   /** Restores the record of a small blob from the bucket. Returns false or `undefined` if it is not there. */
   #bringPacked({ segment, offset }: Position, size: number): Promise<boolean | undefined> {
     const range = { start: offset, end: offset + headBytes + size };
-    return this.cold?.bring(packName(segment), range) ?? Promise.resolve(undefined);
+    return this.cold?.cache.bring(packName(segment), range) ?? Promise.resolve(undefined);
   }
 
   /** Whether {@link compact} moved the blob while it was being read. */

@@ -1,19 +1,13 @@
-import { constants } from "node:fs";
-import { open, stat, truncate } from "node:fs/promises";
+import { open, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { syncDirectory, writeWhole } from "../files/index.ts";
+import { syncDirectory } from "../files/index.ts";
 import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
 import { isColdName, packName, packNumber } from "./blob-places.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
+import { ColdCache, extendFile } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
 
-/** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
-const broughtAtOnce = 1024 * 1024;
-/** Time for which a file stays on the disk after its last use, milliseconds. */
-const usedMs = 30_000;
-/** Files whose last use is remembered. */
-const usedMax = 4096;
 /** Uploads at a time. */
 const atOnce = 4;
 /** Pause between two rounds, milliseconds. It doubles up to `longest` while the bucket fails. */
@@ -32,32 +26,21 @@ export interface FinishedFiles {
   hasAllBlobs(name: string, size: number): Promise<boolean>;
 }
 
-/**
- * Copies the finished files of a directory to a bucket. To free disk space, it replaces local files by holes of the
- * same size. A reader of a hole finds wrong checksums, calls {@link ColdFiles.bring}, and reads again. So nothing has
- * to record which bytes are on the disk.
- */
+/** Copies the finished files of a directory to a bucket, removes them there, and takes them back. */
 export class ColdFiles {
   readonly #directory: string;
   readonly #index: ColdIndex;
   readonly #bucket: ClaimedBucket;
-  readonly #cacheBytes: number;
+  readonly cache: ColdCache;
   readonly #onTrouble: (why: string) => void;
   readonly #stop = new AbortController();
-  /** File → its last use, milliseconds of the monotonic clock. */
-  readonly #used = new Map<string, number>();
-  /** Ranges that are being restored. */
-  readonly #bringing = new Map<string, Promise<boolean>>();
   /** Files that did not come back whole. They are reported until the host is stopped for the repair. */
   readonly #lost = new Set<string>();
   #running: Promise<void> = Promise.resolve();
-  #givingRoom: Promise<void> = Promise.resolve();
   #wake: () => void = () => undefined;
   /** Whether there may be files to move. */
   #isMore = true;
   #isBusy = true;
-  /** Bytes on the disk of files that are also in the bucket. */
-  #localBytes = 0;
   /** Files that still have to be moved. */
   #waiting = 0;
   #trouble: string | undefined;
@@ -65,10 +48,6 @@ export class ColdFiles {
   #refused: string | undefined;
   /** The removal of files continues after this one. */
   #removedTo: string | undefined;
-  /** The search for files to free continues after this one. */
-  #hand: string | undefined;
-  /** The file that is being replaced by a hole. */
-  #emptying: { readonly name: string; readonly done: Promise<void> } | undefined;
 
   constructor(
     directory: string,
@@ -82,7 +61,10 @@ export class ColdFiles {
     this.#directory = directory;
     this.#index = new ColdIndex(by.index);
     this.#bucket = by.bucket;
-    this.#cacheBytes = by.cacheBytes;
+    this.cache = new ColdCache({
+      ...{ directory, index: this.#index, bucket: by.bucket, cacheBytes: by.cacheBytes },
+      ...{ signal: this.#stop.signal, onFull: () => this.#wake() },
+    });
     this.#onTrouble = by.onTrouble ?? (() => undefined);
   }
 
@@ -99,7 +81,7 @@ export class ColdFiles {
       // A longer file was written to after it was copied.
       if ((await extendFile(this.#path(name), bytes)) > bytes) continue;
       this.#index.set(name, bytes);
-      if (isPack && !(await this.#bringAll(name, bytes)))
+      if (isPack && !(await this.cache.bringAll(name, bytes)))
         throw new BucketError(this.#bucket.where, `${name} could not be restored completely`);
     }
     // Packs without a blob in use were removed from the bucket, but their numbers stay in use.
@@ -110,19 +92,6 @@ export class ColdFiles {
     const last = packName(packs - 1);
     await syncFile(this.#path(last));
     this.#index.set(last, undefined);
-  }
-
-  /**
-   * Restores a whole file. Returns false if the bucket does not have it, it was removed, or the store is closing. Throws
-   * BucketError.
-   */
-  async #bringAll(name: string, size: number): Promise<boolean> {
-    for (let at = 0; at < size; at += broughtAtOnce) {
-      if (this.#stop.signal.aborted) return false;
-      const end = Math.min(size, at + broughtAtOnce);
-      if (!(await this.bring(name, { start: at, end }))) return false;
-    }
-    return true;
   }
 
   start(files: FinishedFiles): void {
@@ -155,7 +124,7 @@ export class ColdFiles {
     const { target, where } = { target: this.target, where: this.#bucket.where };
     const isSettled = !this.#isMore && !this.#isBusy;
     const moving = { waiting: this.#waiting, isSettled, trouble: this.#trouble ?? this.#refused };
-    return { in: target, where, files, bytes, hereBytes: this.#localBytes, ...moving };
+    return { in: target, where, files, bytes, hereBytes: this.cache.localBytes, ...moving };
   }
 
   #path(name: string): string {
@@ -185,78 +154,10 @@ export class ColdFiles {
     if (this.#index.sizeOf(name) !== undefined) this.#index.set(name, undefined);
   }
 
-  /** Creates a missing file as a hole, if the bucket has its content. Returns whether it does. */
-  async dig(name: string): Promise<boolean> {
-    const size = this.#index.sizeOf(name);
-    if (size !== undefined) await extendFile(this.#path(name), size);
-    return size !== undefined;
-  }
-
-  /**
-   * Restores bytes `start` to `end` of a file on the disk, and some adjacent ones. Returns false if the bucket does not
-   * have the file. Throws BucketError if it is unreachable.
-   */
-  async bring(
-    name: string,
-    { start, end }: { readonly start: number; readonly end: number },
-  ): Promise<boolean> {
-    const size = this.#index.sizeOf(name);
-    if (size === undefined) return false;
-    this.#use(name);
-    const from = start - (start % broughtAtOnce);
-    const to = Math.min(size, Math.ceil(end / broughtAtOnce) * broughtAtOnce);
-    const what = `${name} ${from} ${to}`;
-    const bringing = this.#bringing.get(what) ?? this.#fill(name, [from, to]);
-    this.#bringing.set(what, bringing);
-    return bringing.finally(() => this.#bringing.delete(what));
-  }
-
-  /** Reads a whole file from the bucket, and stores nothing on the disk. Throws BucketError. */
-  async *read(name: string): AsyncGenerator<Uint8Array> {
-    const size = this.#index.sizeOf(name) ?? 0;
-    for (let at = 0; at < size; at += broughtAtOnce) {
-      const bytes = await this.#get(name, [at, Math.min(size, at + broughtAtOnce)]);
-      if (bytes === undefined) return;
-      yield bytes;
-    }
-  }
-
-  async #get(name: string, [from, to]: readonly [number, number]): Promise<Uint8Array | undefined> {
-    const bytes = await this.#bucket.get(name, from, to);
-    if (bytes === undefined || bytes.length === to - from) return bytes;
-    const why = `it returned ${bytes.length} of ${to - from} bytes of ${name}`;
-    throw new BucketError(this.#bucket.where, why);
-  }
-
-  async #fill(name: string, [from, to]: readonly [number, number]): Promise<boolean> {
-    const bytes = await this.#get(name, [from, to]);
-    if (bytes === undefined) return false;
-    // From now on, the file counts as used, so that its space is not freed before the bytes are read.
-    this.#use(name);
-    if (this.#emptying?.name === name) await this.#emptying.done;
-    if (!(await this.dig(name))) return false;
-    const file = await open(this.#path(name), "r+");
-    try {
-      await writeWhole(file, [bytes], from);
-    } finally {
-      await file.close();
-    }
-    this.#localBytes += bytes.length;
-    if (this.#localBytes > this.#cacheBytes) this.#wake();
-    return true;
-  }
-
-  #use(name: string): void {
-    this.#used.delete(name);
-    this.#used.set(name, performance.now());
-    for (const oldest of this.#used.keys())
-      if (this.#used.size > usedMax) this.#used.delete(oldest);
-  }
-
   // ── moving files ──
 
   async #run(files: FinishedFiles): Promise<void> {
-    await this.#measure();
+    await this.cache.measure();
     for (let waitMs: number = restMs.first; !this.#stop.signal.aborted; ) {
       this.#isBusy = true;
       try {
@@ -279,8 +180,7 @@ export class ColdFiles {
     const woken = new Promise<void>((resolve) => {
       this.#wake = resolve;
     });
-    const isFull = this.#localBytes > this.#cacheBytes;
-    if (isIdle && !this.#isMore && !isFull) {
+    if (isIdle && !this.#isMore && !this.cache.isFull) {
       const again = this.#refused && setTimeout(this.#wake, restMs.longest).unref();
       return woken.finally(() => clearTimeout(again));
     }
@@ -305,7 +205,7 @@ export class ColdFiles {
         throw error;
       }
     }
-    await this.#giveRoom();
+    await this.cache.giveRoom();
   }
 
   /**
@@ -346,7 +246,7 @@ export class ColdFiles {
         const isSound = await files.isSound(one.value).catch(failed);
         if (isSound === true) await this.#copy(one.value);
         this.#waiting = Math.max(0, this.#waiting - 1);
-        await this.#giveRoom();
+        await this.cache.giveRoom();
       }
     };
     const all = await Promise.allSettled(Array.from({ length: atOnce }, next));
@@ -359,7 +259,7 @@ export class ColdFiles {
     if (found === undefined) return;
     await this.#bucket.put(name, { path: this.#path(name), bytes: found.size });
     this.#index.set(name, found.size);
-    this.#localBytes += found.size;
+    this.cache.count(found.size);
     // The file may have been removed during the upload.
     const isThere = (await stat(this.#path(name)).catch(() => undefined))?.size === found.size;
     if (!isThere) this.forget(name);
@@ -384,7 +284,7 @@ export class ColdFiles {
     await this.#removeAll();
     const [first, ...more] = this.#lost;
     if (first === undefined) {
-      this.#localBytes = 0;
+      await this.cache.measure();
       return this.#bucket.release();
     }
     const others = more.length === 0 ? "" : `, and so are ${more.length} more`;
@@ -395,7 +295,7 @@ export class ColdFiles {
   /** A file leaves the bucket only once it is sound on the disk. If it is so already, the object cannot be better. */
   async #takeBack(files: FinishedFiles, name: string, size: number): Promise<void> {
     if (!(await files.isHere(name, size))) {
-      await this.#bringAll(name, size);
+      await this.cache.bringAll(name, size);
       if (this.#stop.signal.aborted) return;
       const isWhole = await files.hasAllBlobs(name, size);
       if (this.#index.isLeaving(name)) return;
@@ -406,68 +306,6 @@ export class ColdFiles {
     }
     await syncFile(this.#path(name));
     this.forget(name);
-  }
-
-  /** Measures the bytes on the disk of files that are also in the bucket. */
-  async #measure(): Promise<void> {
-    this.#localBytes = 0;
-    for (const [name, size = 0] of this.#index.entries()) {
-      if (this.#stop.signal.aborted) return;
-      const found = await stat(this.#path(name)).catch(() => undefined);
-      // A previous process ended between the two calls of truncate in `#hollow`.
-      if (found !== undefined && found.size < size) await truncate(this.#path(name), size);
-      this.#localBytes += (found?.blocks ?? 0) * 512;
-    }
-  }
-
-  /** Frees disk space. Calls run one after another, since two at a time would count the same bytes twice. */
-  #giveRoom(): Promise<void> {
-    this.#givingRoom = this.#givingRoom.catch(() => undefined).then(() => this.#hollowUnused());
-    return this.#givingRoom;
-  }
-
-  /** Replaces files that were not used lately by holes, until the others fit the cache. */
-  async #hollowUnused(): Promise<void> {
-    for (const [name, size] of this.#index.round(this.#hand)) {
-      if (this.#localBytes <= this.#cacheBytes || this.#stop.signal.aborted) return;
-      this.#hand = name;
-      if (size !== undefined && !this.#isInUse(name)) await this.#hollow(name, size);
-    }
-    // All other files are in use, or were removed meanwhile.
-    await this.#measure();
-  }
-
-  #isInUse(name: string): boolean {
-    return performance.now() < (this.#used.get(name) ?? Number.NEGATIVE_INFINITY) + usedMs;
-  }
-
-  async #hollow(name: string, size: number): Promise<void> {
-    const found = await stat(this.#path(name)).catch(() => undefined);
-    // A file with a second name is the base of a recipe that is not written out yet.
-    if (found === undefined || found.blocks === 0 || found.nlink > 1) return;
-    // Bytes may leave the disk only once the entry that says where they are is durable.
-    await this.#index.flushed();
-    // Meanwhile, the file may have been used, or replaced by one that is not in the bucket.
-    if (this.#index.sizeOf(name) !== size || this.#isInUse(name)) return;
-    const path = this.#path(name);
-    const done = truncate(path, 0).then(() => truncate(path, size));
-    this.#emptying = { name, done: done.catch(() => undefined) };
-    await done.finally(() => {
-      this.#emptying = undefined;
-    });
-    this.#localBytes = Math.max(0, this.#localBytes - found.blocks * 512);
-  }
-}
-
-/** Extends a file to `size` bytes by a hole, and creates it if it is missing. Returns its size, which may be larger. */
-async function extendFile(path: string, size: number): Promise<number> {
-  const file = await open(path, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o600);
-  try {
-    const before = (await file.stat()).size;
-    if (before < size) await file.truncate(size);
-    return Math.max(before, size);
-  } finally {
-    await file.close();
   }
 }
 

@@ -63,7 +63,7 @@ export class LargeBlobs {
   constructor(directory: string, cold: ColdFiles | undefined) {
     this.#directory = directory;
     this.#cold = cold;
-    this.files = new LargeFiles(directory, cold);
+    this.files = new LargeFiles(directory, cold?.cache);
   }
 
   #partialPath({ digest, by }: Owned): string {

@@ -14,7 +14,7 @@ import {
   sumsOfPrefix,
   writeOutboard,
 } from "./checksums.ts";
-import type { ColdFiles } from "./cold-files.ts";
+import type { ColdCache } from "./cold-cache.ts";
 import { lengthOf, RecipeFile } from "./recipe.ts";
 
 const chunk = limits.blobChunkBytes;
@@ -25,11 +25,11 @@ const chunk = limits.blobChunkBytes;
  */
 export class LargeFiles {
   readonly #directory: string;
-  readonly #cold: ColdFiles | undefined;
+  readonly #cold: ColdCache | undefined;
   /** Blobs whose checksum files are being computed again. */
   readonly #summing = new Map<Digest, Promise<void>>();
 
-  constructor(directory: string, cold: ColdFiles | undefined) {
+  constructor(directory: string, cold: ColdCache | undefined) {
     this.#directory = directory;
     this.#cold = cold;
   }
