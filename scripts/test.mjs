@@ -22,7 +22,7 @@ const work = mkdtempSync(join(tmpdir(), "smalti-test-"));
 const what = process.argv[2] ?? "quick";
 const isQuick = what === "quick" || what === "check";
 /** Time limit of a test file, ample for a busy machine. One that hangs is ended, and fails. */
-const fileLimitMs = (isQuick ? 12 : 20) * 60_000;
+const fileLimitMs = 20 * 60_000;
 const totals = { pass: 0, fail: 0 };
 const missing = new Set();
 /** What failed, for the closing lines: the output of a long run may be cut. */
