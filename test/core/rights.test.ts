@@ -11,6 +11,7 @@ import {
   signApproval,
 } from "../../src/core/mirror/index.ts";
 import { forbiddenPath, type Grant, withGrant } from "../../src/core/mirror/policy.ts";
+import { cpuMs } from "../support/cpu-time.ts";
 import { fakeSigner } from "../support/dag-world.ts";
 import { held, noise, put, Replica, update } from "../support/mirror-replica.ts";
 
@@ -155,12 +156,12 @@ describe("a grant can be limited to a path", () => {
     const { policy, tsMs } = granted({ trees }).state;
     const record = { publisher: alice.publicKey, tree: "tree" };
     const paths = Array.from({ length: 100_000 }, (_, i) => `${"x".repeat(150)}7/${i}`);
-    const startedMs = performance.now();
+    const startedMs = cpuMs();
     assert.equal(forbiddenPath(policy, record, { tsMs, paths }), undefined);
     const deep = Array.from({ length: 100_000 }, () => "a/".repeat(2000));
     assert.equal(forbiddenPath(policy, record, { tsMs, paths: deep }), deep[0]);
     // A coarse bound: comparing each with each would take minutes.
-    assert.ok(performance.now() - startedMs < 10_000);
+    assert.ok(cpuMs() - startedMs < 10_000);
   });
 });
 

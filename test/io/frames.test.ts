@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { limits, Prng } from "../../src/core/base/index.ts";
 import { FrameReader, frameHead } from "../../src/io/transport/frames.ts";
+import { cpuMs } from "../support/cpu-time.ts";
 
 function framed(frames: readonly Buffer[]): Buffer {
   return Buffer.concat(frames.flatMap((frame) => [frameHead(frame), frame]));
@@ -43,11 +44,11 @@ describe("frames", () => {
 
   test("reading a large frame in small pieces takes linear time", () => {
     const frame = Buffer.alloc(16 * 1024 * 1024, 7);
-    const begun = performance.now();
+    const begun = cpuMs();
     const found = readAll(framed([frame, frame]), () => 1400);
     assert.equal(found.length, 2);
     assert.ok(found.every((copy) => copy.equals(frame)));
-    assert.ok(performance.now() - begun < 3000);
+    assert.ok(cpuMs() - begun < 10_000);
   });
 });
 

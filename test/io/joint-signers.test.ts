@@ -12,6 +12,7 @@ import {
   type OrderedMessage,
   stateKeys,
 } from "../../src/core/mirror/index.ts";
+import { cpuMs } from "../support/cpu-time.ts";
 import { JointHosts } from "../support/joint-hosts.ts";
 import { verifier } from "../support/joint-world.ts";
 import { draws, whenAll } from "../support/scope.ts";
@@ -196,9 +197,9 @@ test("updates that one writer cannot sign yet do not hold up others", async () =
 test("a false signature file costs little, however long it is", () => {
   const publicKey = Buffer.alloc(32, 7);
   const by = { name: "a", publicKey, createdS: 1, number: undefined };
-  const startedMs = performance.now();
+  const startedMs = cpuMs();
   for (let i = 0; i < 10; i++)
     for (const form of ["minisign", "note", "openpgp", "ssh", "signify"] as const)
       assert.ok(!isSignedBy(form, Buffer.alloc(8192, 10), by));
-  assert.ok(performance.now() - startedMs < 5000);
+  assert.ok(cpuMs() - startedMs < 5000);
 });
