@@ -174,6 +174,8 @@ const stories: readonly Story[] = [
     says: "a liar keeps registers from new writers, and helps a client that writes far ahead",
     consensus: "dag",
     lie: "forget",
+    // The liar must win a race.
+    seed: 2,
     steps: [
       "set a register",
       "a client cheats with registers",
