@@ -28,6 +28,8 @@ interface Server {
   readonly name: string;
   readonly base: string;
   readonly pid: number;
+  /** A field that all requests have. */
+  readonly field?: readonly [name: string, value: string];
 }
 
 const connections = 64;
@@ -35,7 +37,7 @@ const largeTimes = 6;
 
 /** Sends requests with `wrk` if it is installed, else from this process, which then is the bottleneck. */
 async function requests(
-  { base }: Server,
+  { base, field }: Server,
   options: { readonly files: number; readonly seconds: number; readonly work: string },
 ): Promise<number> {
   const { files, seconds, work } = options;
@@ -47,8 +49,9 @@ async function requests(
     script,
     `local i = 0\nrequest = function() i = (i + 7) % ${files}; return wrk.format("GET", "${path}/f" .. i) end\n`,
   );
-  const args = ["-t1", `-c${connections}`, `-d${seconds}s`, "-s", script, new URL(base).origin];
-  const { stdout } = await run("wrk", args);
+  const fields = field === undefined ? [] : ["-H", field.join(": ")];
+  const args = ["-t1", `-c${connections}`, `-d${seconds}s`, "-s", script, ...fields];
+  const { stdout } = await run("wrk", [...args, new URL(base).origin]);
   if (/Non-2xx/.test(stdout)) throw new Error(`the server refused requests of wrk:\n${stdout}`);
   return Number(/(\d+) requests in/.exec(stdout)?.[1] ?? Number.NaN) / seconds;
 }
@@ -118,10 +121,16 @@ export async function benchServe(options: {
     await net.must("publish", source, "bench");
     const reader = net.host("r0");
     await until(async () => (await reader.status()).height >= 1, 60_000, "the reader has it");
-    const server = { name: "smalti, a reader", base: `${reader.http}/bench`, pid: reader.pid };
+    const own = { base: `${reader.http}/bench`, pid: reader.pid };
+    // Each field sends the requests one way further into the host.
+    const ours: readonly Server[] = [
+      { ...own, name: "smalti, on the bare socket" },
+      { ...own, name: "smalti, in Node's server", field: ["Connection", "keep-alive, te"] },
+      { ...own, name: "smalti, in the framework", field: ["X-Forwarded-For", "192.0.2.1"] },
+    ];
     const rows: ServeRow[] = [];
     const theirs = nginx && { name: "nginx", base: nginx.url, pid: nginx.pid };
-    for (const one of [server, ...(theirs === undefined ? [] : [theirs])])
+    for (const one of [...ours, ...(theirs === undefined ? [] : [theirs])])
       rows.push(await measure(one, { ...options, work }));
     return rows;
   } finally {

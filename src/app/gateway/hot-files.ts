@@ -1,7 +1,8 @@
-import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
+import type { RequestListener, Server } from "node:http";
 import type { FastifyInstance } from "fastify";
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../core/base/index.ts";
+import { answerBareRequests, headOf, type ReadyAnswers } from "./bare-requests.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 
 /** An answer as it was sent, and what it depends on. */
@@ -11,7 +12,10 @@ interface Sent {
   readonly digest: Digest;
   /** Names and values in turn. */
   readonly headers: string[];
-  readonly body: Buffer;
+  /** Lies in `wire`, if that is there. */
+  body: Buffer;
+  /** Head and body, with the date of one second. */
+  wire?: { readonly second: number; readonly bytes: Buffer };
 }
 
 const bytesMax = { all: 16 * 1024 * 1024, each: 64 * 1024 };
@@ -36,25 +40,47 @@ function isOrdinary(fields: readonly string[]): boolean {
 }
 
 /** Repeats the answers for small files that are asked for often, before the framework sees the request. */
-export class HotFiles {
+export class HotFiles implements ReadyAnswers {
+  readonly isOrdinary = isOrdinary;
   readonly #answers = new LRUCache<string, Sent>({
     maxSize: bytesMax.all,
     maxEntrySize: bytesMax.each + entryBytes,
     sizeCalculation: ({ body }, url) => body.length + url.length + entryBytes,
   });
+  readonly #server: Server;
   readonly #now: () => TreeHost;
   /** The host that made them: another one in each epoch. */
   #host: TreeHost | undefined;
 
-  constructor({ server }: FastifyInstance, now: () => TreeHost) {
+  constructor(framework: FastifyInstance, now: () => TreeHost) {
+    const { server } = framework;
+    this.#server = server;
     this.#now = now;
     const others = server.listeners("request") as RequestListener[];
     server.removeAllListeners("request");
     server.on("request", (request, response) => {
-      const sent = this.#find(request, response);
-      if (sent !== undefined) response.writeHead(200, sent.headers).end(sent.body);
+      const { method, url = "", rawHeaders } = request;
+      const sent = this.#find(url);
+      // Without a socket, it waits for an earlier answer of its connection. The framework counts those.
+      const isReady = sent !== undefined && method === "GET" && response.socket !== null;
+      if (isReady && isOrdinary(rawHeaders)) response.writeHead(200, sent.headers).end(sent.body);
       else for (const other of others) other.call(server, request, response);
     });
+    answerBareRequests(framework, this);
+  }
+
+  wireOf(url: string): Buffer | undefined {
+    const sent = this.#find(url);
+    const second = Math.floor(Date.now() / 1000);
+    if (sent === undefined || sent.wire?.second === second) return sent?.wire?.bytes;
+    // New bytes, since the old ones may still be on their way to a slow client.
+    const head = headOf(this.#server, sent.headers, new Date(1000 * second).toUTCString());
+    const bytes = Buffer.allocUnsafeSlow(head.length + sent.body.length);
+    bytes.set(head);
+    bytes.set(sent.body, head.length);
+    sent.body = bytes.subarray(head.length);
+    sent.wire = { second, bytes };
+    return bytes;
   }
 
   /** Returns what remembers the answer that is about to be made for a whole file, once its bytes are read. */
@@ -74,18 +100,16 @@ export class HotFiles {
     };
   }
 
-  /** Finds the answer to a request, if it is the one that the framework would give. */
-  #find(request: IncomingMessage, response: ServerResponse): Sent | undefined {
-    const { method, url = "", rawHeaders } = request;
+  /** Finds the answer to an ordinary request, if it is the one that the framework would give. */
+  #find(url: string): Sent | undefined {
     try {
       const host = this.#now();
       if (host !== this.#host) this.#answers.clear();
       this.#host = host;
       const sent = this.#answers.get(url);
-      // Without a socket, it waits for an earlier answer of its connection. The framework counts those.
-      if (sent === undefined || method !== "GET" || response.socket === null) return undefined;
+      if (sent === undefined) return undefined;
       const isSame = sent.height === host.servedHeight && sent.mirrors === host.duplicates?.();
-      if (isSame && host.blobs.has(sent.digest)) return isOrdinary(rawHeaders) ? sent : undefined;
+      if (isSame && host.blobs.has(sent.digest)) return sent;
       this.#answers.delete(url);
     } catch {
       // The framework meets the same error, and tells the client.

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import type { Digest } from "../../core/base/index.ts";
 import { type MirrorState, missingApprovals, type PendingUpdate } from "../../core/mirror/index.ts";
 import { BucketError } from "../../io/ports/index.ts";
@@ -144,12 +145,16 @@ function neighboursOf({ neighbours, store, fetcher, reader }: Basis & Play): Nei
 /** Every answer names other mirrors. Their list is reused for this long, milliseconds. */
 const duplicatesForMs = 5000;
 
-function remembered<T>(forMs: number, make: () => T): () => T {
-  let made: { readonly value: T; readonly atMs: number } | undefined;
+/** Makes a list anew after a while. An equal one stays the same object, so that answers that contain it stay valid. */
+function remembered(forMs: number, make: () => readonly string[]): () => readonly string[] {
+  let [list, untilMs]: [readonly string[], number] = [[], Number.NEGATIVE_INFINITY];
   return () => {
-    if (made === undefined || performance.now() > made.atMs + forMs)
-      made = { value: make(), atMs: performance.now() };
-    return made.value;
+    const nowMs = performance.now();
+    if (nowMs < untilMs) return list;
+    const made = make();
+    if (!isDeepStrictEqual(made, list)) list = made;
+    untilMs = nowMs + forMs;
+    return list;
   };
 }
 
