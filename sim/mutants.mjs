@@ -164,7 +164,7 @@ export const mutants = [
   },
   {
     file: "core/crypto/digest.js",
-    find: "return sha256(concatBytes([head, bytes]));",
+    find: "return sha256OfAll([prefix(kind), bytes]);",
     put: "return sha256(bytes);",
     says: "no domain tag in digests",
   },
@@ -1331,7 +1331,7 @@ export const mutants = [
   },
   {
     file: "app/http/ask-many.js",
-    find: "else\n            this.#stop.abort();",
+    find: "else\n            this.#stop.abort(notNeeded);",
     put: "",
     says: "a command that is done waits for a server that hangs",
   },

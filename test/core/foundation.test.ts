@@ -251,7 +251,7 @@ describe("the log (RFC 6962)", () => {
 
   test("roots equal the recursive definition at every size", () => {
     for (const size of logs.keys())
-      assert.deepEqual(at(size).root, definedRoot(leaves.slice(0, size)));
+      assert.equal(toHex(at(size).root), toHex(definedRoot(leaves.slice(0, size))));
   });
 
   test("every inclusion proof verifies, and no altered one does", () => {

@@ -28,7 +28,7 @@ import { type Committee, Log, provenIn } from "../support/made-log.ts";
 
 /** Public test keys: their seeds are SHA-256 of a name. */
 function signerOf(name: string): Signer {
-  const seed = sha256Text(`smalti test vector ${name}`);
+  const seed = Buffer.from(sha256Text(`smalti test vector ${name}`), "hex");
   const der = Buffer.concat([Buffer.from("302e020100300506032b657004220420", "hex"), seed]);
   const key = createPrivateKey({ key: der, format: "der", type: "pkcs8" });
   const x = createPublicKey(key).export({ format: "jwk" }).x ?? "";

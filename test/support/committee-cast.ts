@@ -65,8 +65,7 @@ export function signed(
 }
 
 export const view = { ...present, group, verifier, startMs: tsMs };
-export const idOf = (n: number): Digest =>
-  Buffer.from(sha256Text(`${n}`)).toString("hex") as Digest;
+export const idOf = (n: number): Digest => sha256Text(`${n}`);
 export const planned = (...changes: readonly CommitteeChange[]): Membership => ({
   ...emptyMembership,
   planned: changes.map((change, i) => ({ id: idOf(i), change })),

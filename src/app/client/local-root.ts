@@ -1,5 +1,11 @@
-import { assert, type Digest } from "../../core/base/index.ts";
-import { applyChanges, type Change, DirectoryStore, type Leaf } from "../../core/mirror/index.ts";
+import { assert, compareText, type Digest } from "../../core/base/index.ts";
+import {
+  applyChanges,
+  type Change,
+  type Difference,
+  DirectoryStore,
+  type Leaf,
+} from "../../core/mirror/index.ts";
 
 /** Returns the root of the tree that local leaves form, and adds its nodes to `nodes`. */
 export function rootOfLeaves(
@@ -15,4 +21,16 @@ export function rootOfLeaves(
   const made = applyChanges(store, undefined, changes);
   assert(made.kind === "applied", "a directory's paths do not collide");
   return made.root;
+}
+
+/** Returns the differences between an absent tree and local leaves, depth first in name order. */
+export function additionsOf(leaves: ReadonlyMap<string, { readonly leaf: Leaf }>): Difference[] {
+  // No name has a character as low as this one.
+  const rows = [...leaves].map(([path, { leaf }]) => ({
+    key: path.replaceAll("/", "\0"),
+    path,
+    leaf,
+  }));
+  rows.sort((a, b) => compareText(a.key, b.key));
+  return rows.map(({ path, leaf }) => ({ path, before: undefined, after: leaf }));
 }

@@ -37,7 +37,7 @@ import {
   pastEpochError,
   whenCaughtUp,
 } from "./high-water.ts";
-import { rootOfLeaves } from "./local-root.ts";
+import { additionsOf, rootOfLeaves } from "./local-root.ts";
 import { convictedAmong } from "./proven-lie.ts";
 import { type PoolOptions, quorumOf, smallHedgeMs, wrong } from "./server-pool.ts";
 import { consistencyFromTiles } from "./tiles.ts";
@@ -329,10 +329,11 @@ export class MirrorClient extends ContentClient {
     tree: string,
     local: ReadonlyMap<string, { readonly leaf: Leaf }>,
   ): Promise<readonly Difference[]> {
+    const before = await this.rootOf(head, tree);
+    if (before === undefined) return additionsOf(local);
     const own = new Map<Digest, Uint8Array>();
     const after = rootOfLeaves(local, own);
     for (const [digest, node] of own) this.#nodes.keep(digest, node);
-    const before = await this.rootOf(head, tree);
     await this.#nodes.load(before, true, (digest) => own.has(digest));
     return [...differences(this.#nodes.store, { before, after })];
   }

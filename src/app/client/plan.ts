@@ -80,6 +80,7 @@ export function planPublish(options: {
 }
 
 function refuseInTheWay(tree: string, kept: ReadonlySet<string>, added: readonly string[]): void {
+  if (kept.size === 0) return;
   const directories = new Set([...kept].flatMap(directoriesAbove));
   for (const path of added) {
     const above = directoriesAbove(path).find((one) => kept.has(one));

@@ -89,6 +89,9 @@ export interface Asked<Host, T> {
   readonly silent: readonly Host[];
 }
 
+/** The usual reason of an abort, made once: a stack trace costs as much as all the rest of a short question. */
+const notNeeded = new DOMException("This operation was aborted", "AbortError");
+
 function afterMs(ms: number, run: () => void): () => void {
   const timer = setTimeout(run, ms);
   return () => clearTimeout(timer);
@@ -209,14 +212,14 @@ class Question<Host, T> {
     });
     this.#callOff();
     if (isEnough && lingerMs > 0 && this.#waiting.size > 0)
-      this.#later(lingerMs, () => this.#stop.abort());
-    else this.#stop.abort();
+      this.#later(lingerMs, () => this.#stop.abort(notNeeded));
+    else this.#stop.abort(notNeeded);
   }
 
   #fail(error: unknown): void {
     this.#reject(error);
     this.#callOff();
-    this.#stop.abort();
+    this.#stop.abort(notNeeded);
   }
 
   #callOff(): void {

@@ -51,21 +51,21 @@ export class Periods {
   readonly #store: StateStore;
   readonly #self: PublicKey;
   #runs: readonly { readonly since: number; readonly until: number }[] = [];
+  /** As in the store. Every request looks at it. */
+  #kept: Kept | undefined;
 
   constructor(store: StateStore, self: PublicKey) {
     this.#store = store;
     this.#self = self;
-  }
-
-  get #kept(): Kept | undefined {
-    const stored = this.#store.get(key);
+    const stored = store.get(key);
     const said = stored && read(stored, keptShape, "periods");
-    return said?.ok === true ? said.value : undefined;
+    this.#kept = said?.ok === true ? said.value : undefined;
   }
 
   #keep({ entered, isGivingUp, periods }: Kept): void {
     const values = periods.map(({ since, of, isReady }) => [since, of, isReady]);
     this.#store.write([[key, encode([entered + 1, isGivingUp, values])]]);
+    this.#kept = { entered, isGivingUp, periods };
   }
 
   /** Whether the host has entered an epoch with this store before. */

@@ -8,6 +8,11 @@ export function utf8(text: string): Uint8Array {
   return encoder.encode(text);
 }
 
+/** Whether a text takes more than `bytesMax` bytes in UTF-8. A code unit takes three at most. */
+export function isLongerThan(text: string, bytesMax: number): boolean {
+  return text.length > bytesMax || (3 * text.length > bytesMax && utf8(text).length > bytesMax);
+}
+
 /** Decodes strict UTF-8. Returns `undefined` if the bytes are not. */
 export function fromUtf8(bytes: Uint8Array): string | undefined {
   try {
@@ -127,9 +132,10 @@ export function bigEndian(value: number, width: number): Uint8Array {
 }
 
 /** Decodes an unsigned big-endian number. From more than six bytes the result may be no safe integer. */
-export function readBigEndian(bytes: Uint8Array): number {
+export function readBigEndian(bytes: Uint8Array, start = 0, end: number = bytes.length): number {
   let value = 0;
-  for (const byte of bytes) value = value * 256 + byte;
+  for (let i = start; i < Math.min(end, bytes.length); i++)
+    value = value * 256 + (bytes[i] as number);
   return value;
 }
 

@@ -18,6 +18,7 @@ export {
   fromBase64,
   fromHex,
   fromUtf8,
+  isLongerThan,
   readBigEndian,
   toBase64,
   toHex,

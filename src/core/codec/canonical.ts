@@ -1,4 +1,4 @@
-import { decode as cborDecode, encode as cborEncode, decodeFirst, Tokenizer, Type } from "cborg";
+import { encode as cborEncode, Tokenizer, Type, tokensToObject } from "cborg";
 import { assert, CodedError, equalBytes, fail, limits, ok, type Result } from "../base/index.ts";
 
 /** A value with a canonical encoding. There are no maps and no floats. */
@@ -36,13 +36,14 @@ export function decode(bytes: Uint8Array, itemsMax: number = limits.decodeItemsM
   const tokenizer = new CanonicalTokenizer(bytes, itemsMax);
   let value: unknown;
   try {
-    value = cborDecode(bytes, { ...strict, tokenizer });
+    value = tokensToObject(tokenizer, strict);
   } catch (error) {
     if (error instanceof TooManyItems) return fail("TOO_MANY_ITEMS", `more than ${itemsMax} items`);
     return fail("MALFORMED_CBOR", error instanceof Error ? error.message : "undecodable");
   }
-  assert(tokenizer.done(), "a decoded value takes up all bytes");
+  if (!tokenizer.done()) return trailing;
   assert(tokenizer.left >= 0, "a decoded value is within its bound of items");
+  // Where the bytes have no value, the library returns a symbol.
   if (!isValue(value, 0)) return notAllowed;
   // Strict tokens have one form each, except text: bytes that are not UTF-8 decode to other characters.
   if (tokenizer.hasOddText && !equalBytes(encode(value), bytes)) return notCanonical;
@@ -80,7 +81,7 @@ export class Pieces {
       const tokenizer = this.#tokenizer;
       const from = tokenizer.pos();
       tokenizer.hasOddText = false;
-      const [value] = decodeFirst(this.#bytes, { ...strict, tokenizer }) as [unknown, Uint8Array];
+      const value: unknown = tokensToObject(tokenizer, strict);
       if (!isValue(value, 0)) return notAllowed;
       const isOdd =
         tokenizer.hasOddText &&
@@ -91,9 +92,7 @@ export class Pieces {
 
   /** Checks that no bytes follow. */
   end(): Result<undefined> {
-    return this.#tokenizer.done()
-      ? ok(undefined)
-      : fail("MALFORMED_CBOR", "something stands behind the value");
+    return this.#tokenizer.done() ? ok(undefined) : trailing;
   }
 
   #read<T>(read: () => Result<T>): Result<T> {
@@ -108,6 +107,7 @@ export class Pieces {
 }
 
 const notAllowed = fail("MALFORMED_CBOR", "only arrays, integers, text, bytes, booleans and null");
+const trailing = fail("MALFORMED_CBOR", "something stands behind the value");
 const notCanonical = fail("NOT_CANONICAL", "the bytes are not the canonical form");
 
 class TooManyItems extends Error {}

@@ -1,24 +1,43 @@
 import { createHash, hash } from "node:crypto";
-import { assert, concatBytes, type Digest, fromHex, toHex, utf8 } from "../base/index.ts";
+import { assert, concatBytes, type Digest, fromHex, utf8 } from "../base/index.ts";
 
 /** SHA-256 of `bytes`, as a hex digest. */
 export function sha256(bytes: Uint8Array): Digest {
   return hash("sha256", bytes, "hex") as Digest;
 }
 
-/** SHA-256 of a text in UTF-8, as 32 bytes. */
-export function sha256Text(text: string): Uint8Array {
-  return hash("sha256", text, "buffer");
+/** SHA-256 of a text in UTF-8, as a hex digest. */
+export function sha256Text(text: string): Digest {
+  return hash("sha256", text, "hex") as Digest;
 }
 
 /** SHA-256 of the concatenation of `parts`, as 32 bytes. */
 export function sha256Bytes(...parts: readonly Uint8Array[]): Uint8Array {
   assert(parts.length > 0, "a hash covers at least one part");
-  const joined = joinedIfShort(parts);
-  if (joined !== undefined) return hash("sha256", joined, "buffer");
-  const state = createHash("sha256");
-  for (const part of parts) state.update(part);
-  return state.digest();
+  // The platform allocates a buffer for 32 bytes more slowly than it hashes a hundred.
+  return fromHex(sha256OfAll(parts));
+}
+
+/** Where short parts are joined, which costs less than a hash object. */
+const room = new Uint8Array(4096);
+
+function sha256OfAll(parts: readonly Uint8Array[]): Digest {
+  let length = 0;
+  for (const part of parts) length += part.length;
+  if (length > room.length) {
+    const state = createHash("sha256");
+    for (const part of parts) state.update(part);
+    return state.digest("hex") as Digest;
+  }
+  let at = 0;
+  for (const part of parts) {
+    room.set(part, at);
+    at += part.length;
+  }
+  const digest = sha256(room.subarray(0, length));
+  // The parts may be secret.
+  room.fill(0, 0, length);
+  return digest;
 }
 
 /** SHA-512 of the concatenation of `parts`, as 64 bytes. */
@@ -29,15 +48,6 @@ export function sha512(...parts: readonly Uint8Array[]): Uint8Array {
 /** The first half of {@link sha512}, as 32 bytes. */
 export function sha512Half(...parts: readonly Uint8Array[]): Uint8Array {
   return sha512(...parts).subarray(0, 32);
-}
-
-/** Up to this length, in bytes, concatenating costs less than a hash object. */
-const joinedMax = 4096;
-
-function joinedIfShort(parts: readonly Uint8Array[]): Uint8Array | undefined {
-  if (parts.length === 1) return parts[0];
-  const length = parts.reduce((sum, part) => sum + part.length, 0);
-  return length <= joinedMax ? concatBytes(parts) : undefined;
 }
 
 /** Kind of a hashed or signed value. It separates domains: a signature of one kind is never valid for another. */
@@ -100,9 +110,7 @@ function prefix(kind: Kind): Uint8Array {
 
 /** Domain-separated SHA-256: `H("smalti/<kind>/v1\n" || bytes)`. */
 export function taggedDigest(kind: Kind, bytes: Uint8Array): Digest {
-  const head = prefix(kind);
-  if (head.length + bytes.length <= joinedMax) return sha256(concatBytes([head, bytes]));
-  return toHex(sha256Bytes(head, bytes)) as Digest;
+  return sha256OfAll([prefix(kind), bytes]);
 }
 
 /** Returns the bytes to sign for a digest: the prefix of its kind, then the digest. */

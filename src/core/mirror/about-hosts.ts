@@ -5,7 +5,6 @@ import {
   limits,
   type PublicKey,
   type Result,
-  toHex,
 } from "../base/index.ts";
 import type { EpochConfiguration } from "../committee/index.ts";
 import { sha256Text, type Verifier } from "../crypto/index.ts";
@@ -90,7 +89,7 @@ export function onOpinion(wire: Uint8Array, author: Author, { state, court }: Co
 
 /** The store key that marks a misdeed as proven. */
 export function offenceKey(offence: string): string {
-  return stateKeys.offence(toHex(sha256Text(offence)) as Digest);
+  return stateKeys.offence(sha256Text(offence));
 }
 
 function convictionOf(culprit: PublicKey, { get }: Context): ConvictionRecord | undefined {

@@ -102,14 +102,13 @@ function load(root: Digest, source: NodeSource): DirectoryNode {
   return node.value;
 }
 
-function nibble(hash: Uint8Array, depth: number): number {
-  const byte = defined(hash[depth >> 1], "a nibble of the hash");
-  return depth % 2 === 0 ? byte >> 4 : byte & 15;
+function nibble(hash: Digest, depth: number): number {
+  return Number.parseInt(defined(hash[depth], "a nibble of the hash"), 16);
 }
 
 interface Named {
   readonly name: string;
-  readonly hash: Uint8Array;
+  readonly hash: Digest;
 }
 
 interface Edit extends Named {
@@ -264,11 +263,10 @@ export class DirectoryStore {
     edits: readonly Edit[],
     depth: number,
   ): Steps<Child | undefined> {
-    const merged = new Map<string, Edit>();
-    for (const { name, entry } of entries)
-      merged.set(name, { name, entry, hash: sha256Text(name) });
-    for (const edit of edits) merged.set(edit.name, edit);
-    const kept = [...merged.values()].filter((edit) => edit.entry !== undefined);
+    const untouched = new Map(entries.map(({ name, entry }) => [name, entry]));
+    for (const { name } of edits) untouched.delete(name);
+    const kept = edits.filter((edit) => edit.entry !== undefined);
+    for (const [name, entry] of untouched) kept.push({ name, hash: sha256Text(name), entry });
     return yield* this.#build(kept, depth);
   }
 
@@ -277,7 +275,7 @@ export class DirectoryStore {
     if (edits.length <= bucketEntriesMax) {
       yield nodeWork + edits.length;
       return this.#bucket(
-        edits.flatMap(({ name, entry }) => (entry === undefined ? [] : [{ name, entry }])),
+        edits.map(({ name, entry }) => ({ name, entry: defined(entry, "a name that stays") })),
       );
     }
     const groups = groupByNibble(edits, depth);

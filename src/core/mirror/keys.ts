@@ -1,4 +1,4 @@
-import { assert, type Digest, type Height, type PublicKey, toHex } from "../base/index.ts";
+import { assert, type Digest, type Height, type PublicKey } from "../base/index.ts";
 import { sha256Text } from "../crypto/index.ts";
 
 /** A number as it stands in keys: hexadecimal of fixed width, so that keys of one kind sort by their numbers. */
@@ -129,10 +129,10 @@ export const stateKeys = {
 
 /** Stands for a path of a tree in keys: the first 20 bytes of a SHA-256, in hexadecimal. */
 export function hashedPath(tree: string, path: string): string {
-  return toHex(sha256Text(`${tree}/${path}`).subarray(0, 20));
+  return sha256Text(`${tree}/${path}`).slice(0, 40);
 }
 
 /** Stands for text in keys of indexes, whose entries are compared with what they refer to. Empty text has none. */
 function shortHash(text: string): string {
-  return text === "" ? "" : toHex(sha256Text(text).subarray(0, 8));
+  return text === "" ? "" : sha256Text(text).slice(0, 16);
 }

@@ -1,4 +1,4 @@
-import { assert, fail, limits, ok, type Result, utf8 } from "../base/index.ts";
+import { assert, fail, isLongerThan, limits, ok, type Result } from "../base/index.ts";
 
 assert(limits.treeNameBytesMax <= limits.nameBytesMax, "a tree is an entry of a directory");
 assert(2 * limits.pathDepthMax <= limits.pathBytesMax, "the deepest path is not too long");
@@ -41,7 +41,7 @@ export function nameFault(name: string): string | undefined {
   if (name.includes("/")) return "a slash inside a name";
   if (control.test(name)) return "a control character";
   if (loneSurrogate.test(name)) return "text that is not Unicode";
-  if (utf8(name).length > limits.nameBytesMax) return `a name over ${limits.nameBytesMax} bytes`;
+  if (isLongerThan(name, limits.nameBytesMax)) return `a name over ${limits.nameBytesMax} bytes`;
   return undefined;
 }
 
@@ -50,7 +50,7 @@ export function parsePath(path: string): Result<readonly string[]> {
   const names = path.split("/");
   if (names.length > limits.pathDepthMax)
     return fail("BAD_PATH", `more than ${limits.pathDepthMax} directories deep`);
-  if (path.length > limits.pathBytesMax || utf8(path).length > limits.pathBytesMax) {
+  if (isLongerThan(path, limits.pathBytesMax)) {
     return fail("BAD_PATH", `a path over ${limits.pathBytesMax} bytes`);
   }
   for (const name of names) {

@@ -73,12 +73,14 @@ export function isCertified(
   const committee = epochOf(network, epoch);
   const isRising = votes.every(([author], i) => author > (votes[i - 1]?.[0] ?? -1));
   if (committee === undefined || votes.length !== committee.quorum || !isRising) return false;
+  const message = statementBytes(statement, { epoch, id });
   for (const [author, signature] of votes) {
+    const key = committee.writers[author]?.cosignKey;
     const isOwn =
       author === own?.author && committee === network && signature.length === plainBytes;
     const is = isOwn
-      ? equalBytes(signature, own.signer.sign(statementBytes(statement, { epoch, id })))
-      : isStated(statement, { network: committee, verifier }, { id, author, signature });
+      ? equalBytes(signature, own.signer.sign(message))
+      : key !== undefined && isSignedBy(key, { message, signature }, verifier);
     // One bad signature ends the check: whoever presents a forged certificate must not cause more work.
     if (!is) return false;
   }

@@ -60,7 +60,7 @@ export function signProposal(wish: Wish, signer: Signer): Proposal {
   assert(isLater(at, beginning), "a write is later than the beginning");
   const body = encode([fromHex(group), name, at.n, fromHex(at.client), value ?? null]);
   const id = taggedDigest("register", body);
-  return { ...wish, id, body, signature: signer.sign(signingBytes("register", id)) };
+  return { group, name, at, value, id, body, signature: signer.sign(signingBytes("register", id)) };
 }
 
 /** Largest `n`. Writes never reach it, since each is only one later than another. */
@@ -102,12 +102,11 @@ export const proposalShape: Shape<Proposal> = (value, what) => {
   const body = bytes(bodyBytesMax)(signed, `${what}.body`);
   const decoded = decode(body);
   require(decoded.ok, `${what}.body is canonical`);
-  return {
-    ...wishShape(decoded.value, what),
+  return Object.assign(wishShape(decoded.value, what), {
     body,
     id: taggedDigest("register", body),
     signature: exactBytes(64)(signature, `${what}.signature`),
-  };
+  });
 };
 
 /** Whether the proposal is for this group and signed by its client. */

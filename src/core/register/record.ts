@@ -33,10 +33,9 @@ export function recordValue(record: RegisterRecord): Value {
 /** Reads {@link recordValue}; verifies nothing. */
 export const recordShape: Shape<RegisterRecord> = (value, what) => {
   const [proposal, consents] = fields(2)(value, what);
-  return {
-    ...proposalShape(proposal, what),
+  return Object.assign(proposalShape(proposal, what), {
     consents: certificateShape(consents, `${what}.consents`),
-  };
+  });
 };
 
 /** Whether two copies of a record agree in every signature, so that one is valid if the other is. */

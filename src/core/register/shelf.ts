@@ -86,7 +86,7 @@ export function idIn(stored: Uint8Array): Digest {
 /** Reads the head of a stored record or proposal. */
 export function headIn(stored: Uint8Array): Head {
   assert(stored.length >= headBytes, "every record and proposal has a head");
-  const n = readBigEndian(stored.subarray(idBytes, idBytes + timeBytes));
+  const n = readBigEndian(stored, idBytes, idBytes + timeBytes);
   const client = toHex(stored.subarray(idBytes + timeBytes, headBytes - 1)) as PublicKey;
   return { id: idIn(stored), at: { n, client } };
 }
@@ -100,6 +100,8 @@ export function wireIn(stored: Uint8Array): Uint8Array {
 export class Shelf {
   readonly #view: RegisterView;
   readonly #writes = new Map<string, Uint8Array | undefined>();
+  /** What it read or wrote. A shelf lives for one request, which looks at the same few entries many times. */
+  readonly #known = new Map<string, Uint8Array | undefined>();
 
   constructor(view: RegisterView) {
     this.#view = view;
@@ -110,7 +112,13 @@ export class Shelf {
   }
 
   #get(key: string): Uint8Array | undefined {
-    return this.#writes.has(key) ? this.#writes.get(key) : this.#view.get(key);
+    if (!this.#known.has(key)) this.#known.set(key, this.#view.get(key));
+    return this.#known.get(key);
+  }
+
+  #set(key: string, value: Uint8Array | undefined): void {
+    this.#known.set(key, value);
+    this.#writes.set(key, value);
   }
 
   /** Head of the current record; {@link newest} returns the record. */
@@ -187,7 +195,7 @@ export class Shelf {
     const old = this.#get(key)?.length ?? 0;
     this.#account(before, -old);
     this.#account(client, stored?.length ?? 0);
-    this.#writes.set(key, stored);
+    this.#set(key, stored);
     assert(this.#writes.size <= 8, "a request writes at most eight entries");
   }
 
@@ -202,6 +210,6 @@ export class Shelf {
     if (difference === 0) return;
     const bytes = this.bytesOf(client) + difference;
     assert(bytes >= 0, "an account never becomes negative");
-    this.#writes.set(registerKeys.bytesOf(client), bigEndian(bytes, 6));
+    this.#set(registerKeys.bytesOf(client), bigEndian(bytes, 6));
   }
 }

@@ -1,4 +1,4 @@
-import { bigEndian, type Digest, readBigEndian } from "../../core/base/index.ts";
+import { bigEndian, concatBytes, type Digest, readBigEndian } from "../../core/base/index.ts";
 import type { Position } from "../ports/index.ts";
 import { segmentName } from "./record-log.ts";
 
@@ -34,10 +34,10 @@ export interface PackedPlace {
 export type Place = PackedPlace | { readonly kind: "large"; readonly size: number };
 
 export function encodePlace(place: Place): Uint8Array {
-  if (place.kind === "large") return Buffer.concat([Buffer.from([1]), bigEndian(place.size, 6)]);
+  if (place.kind === "large") return concatBytes([Uint8Array.of(1), bigEndian(place.size, 6)]);
   const { segment, offset } = place.position;
-  return Buffer.concat([
-    Buffer.from([0]),
+  return concatBytes([
+    Uint8Array.of(0),
     bigEndian(place.size, 6),
     bigEndian(segment, 4),
     bigEndian(offset, 6),
@@ -45,11 +45,11 @@ export function encodePlace(place: Place): Uint8Array {
 }
 
 export function decodePlace(bytes: Uint8Array): Place {
-  const size = readBigEndian(bytes.subarray(1, 7));
+  const size = readBigEndian(bytes, 1, 7);
   if (bytes[0] === 1) return { kind: "large", size };
   const position = {
-    segment: readBigEndian(bytes.subarray(7, 11)),
-    offset: readBigEndian(bytes.subarray(11, 17)),
+    segment: readBigEndian(bytes, 7, 11),
+    offset: readBigEndian(bytes, 11, 17),
   };
   return { kind: "packed", position, size };
 }
