@@ -283,8 +283,16 @@ export function writeBulkHead(
 
 /** Yields the distinct items in groups of at most `count`. */
 export function* groupsOf<T>(items: Iterable<T>, count: number): Generator<ReadonlySet<T>> {
-  const distinct = [...new Set(items)];
-  for (let i = 0; i < distinct.length; i += count) yield new Set(distinct.slice(i, i + count));
+  const seen = new Set<T>();
+  let group = new Set<T>();
+  for (const item of items) {
+    if (seen.has(item)) continue;
+    seen.add(item);
+    if (group.add(item).size < count) continue;
+    yield group;
+    group = new Set();
+  }
+  if (group.size > 0) yield group;
 }
 
 /**

@@ -5,6 +5,8 @@ import type { BlobStore } from "../../io/ports/index.ts";
 
 /** A list that nobody used for so long leaves the cache, milliseconds. */
 const idleMs = 60_000;
+/** When a list takes so much memory, other such lists leave if nobody used them for `idleMs`. */
+const large = { memoryBytes: 16 * 1024 * 1024, idleMs: 3000 };
 
 /**
  * Reads the change lists of updates for the whole host, and caches the ones used last. Publishing, fetching, execution
@@ -41,7 +43,15 @@ export class ChangeLists {
   keep(digest: Digest, list: EncodedChanges): EncodedChanges {
     const cached = this.get(digest);
     if (cached !== undefined) return cached;
+    if (list.memoryBytes >= large.memoryBytes) this.#dropLarge();
     this.#cached.set(digest, list);
     return list;
+  }
+
+  #dropLarge(): void {
+    for (const [digest, { memoryBytes }] of [...this.#cached]) {
+      const isIdle = idleMs - this.#cached.getRemainingTTL(digest) >= large.idleMs;
+      if (memoryBytes >= large.memoryBytes && isIdle) this.#cached.delete(digest);
+    }
   }
 }

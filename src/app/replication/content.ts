@@ -152,7 +152,7 @@ export class ContentFetcher {
       const bases = before === undefined ? noBases : basesOf(changes.value, before);
       const needOf = need === undefined ? undefined : needsOf(changes.value, need);
       const of = { hint, bases, needOf, isWanted, update: offered(ref, changes.value) };
-      await this.#persist([...blobsOf(changes.value)], of);
+      await this.#persist(blobsOf(changes.value), of);
       if (!isWanted()) return undefined;
     }
     if (!this.isStopped) this.#noteComplete(ref.digest);
@@ -177,7 +177,7 @@ export class ContentFetcher {
     const wantedOf = need === undefined ? isList : needsOf(changes.value, need);
     const needOf = (digest: Digest) => (wantedOf(digest) === "no" ? "no" : "if-there");
     const of = { bases, needOf, isWanted, update: offered(ref, changes.value) };
-    await this.#persist([...blobsOf(changes.value)], of);
+    await this.#persist(blobsOf(changes.value), of);
     return list;
   }
 
@@ -194,13 +194,13 @@ export class ContentFetcher {
 
   /** Fetches blobs, as far as some source has them. Returns how many are still missing. */
   async ifThere(wanted: ReadonlyMap<Digest, number>): Promise<number> {
-    await this.#persist([...wanted], { needOf: () => "if-there" });
+    await this.#persist(wanted, { needOf: () => "if-there" });
     return [...wanted.keys()].filter((digest) => !this.#blobs.has(digest)).length;
   }
 
   /** Fetches blobs until all are stored, or until it is stopped. */
   async all(wanted: ReadonlyMap<Digest, number>): Promise<void> {
-    await this.#persist([...wanted], {});
+    await this.#persist(wanted, {});
   }
 
   /** Asks one source once for a large blob of an update that is not ordered yet. Returns whether it is stored then. */
@@ -226,7 +226,7 @@ export class ContentFetcher {
 
   /** Fetches all of `wanted`: from the hinted source first, then from the others in random order. */
   async #persist(
-    wanted: readonly (readonly [Digest, number])[],
+    wanted: Iterable<readonly [Digest, number]>,
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = always }: Wanted,
   ): Promise<void> {
     let [backoff, fruitless] = [retryMs.first, 0];
@@ -372,11 +372,11 @@ export class ContentFetcher {
    */
   async #fetchFrom(source: string, fetch: Fetch): Promise<boolean> {
     const { missing, bases } = fetch;
-    const isSmall = (size: number): boolean => size <= limits.packedBlobBytesMax;
-    const small = [...missing].filter(([, size]) => isSmall(size)).map(([digest]) => digest);
+    const small: Digest[] = [];
+    for (const [digest, size] of missing) if (size <= limits.packedBlobBytesMax) small.push(digest);
     try {
       await this.#small.fetch(source, small, fetch);
-      const large = [...missing].filter(([, size]) => !isSmall(size));
+      const large = [...missing].filter(([, size]) => size > limits.packedBlobBytesMax);
       await twoAtOnce(large, async ([digest, size]) => {
         const blob = { digest, size, base: bases.get(digest) };
         await this.#large.fetch(source, blob, fetch.patienceMs);

@@ -73,8 +73,8 @@ class Layer<V> {
   readonly entries: Map<string, V>;
   /** Whether a caller handed the map over. Then it never changes. */
   readonly isGiven: boolean;
-  /** Keys of such a map by their first character, which is the key space of the entry. */
-  #byKind: Map<string, string[]> | undefined;
+  /** Keys of such a map by their first character, which is the key space of the entry: those that were asked for. */
+  readonly #byKind = new Map<string, readonly string[]>();
 
   constructor(entries: Map<string, V>, isGiven: boolean) {
     this.entries = entries;
@@ -98,18 +98,15 @@ class Layer<V> {
   #keys(start: string, end: string): Iterable<string> {
     // An own map is small, and an index of it would have to follow its changes.
     if (!this.isGiven || start.slice(0, 1) !== end.slice(0, 1)) return this.entries.keys();
-    this.#byKind ??= keysByKind(this.entries);
-    return this.#byKind.get(start.slice(0, 1)) ?? [];
+    const kind = start.slice(0, 1);
+    const keys = this.#byKind.get(kind) ?? keysOfKind(this.entries, kind);
+    this.#byKind.set(kind, keys);
+    return keys;
   }
 }
 
-function keysByKind(entries: ReadonlyMap<string, unknown>): Map<string, string[]> {
-  const kinds = new Map<string, string[]>();
-  for (const key of entries.keys()) {
-    const kind = key.slice(0, 1);
-    const keys = kinds.get(kind);
-    if (keys === undefined) kinds.set(kind, [key]);
-    else keys.push(key);
-  }
-  return kinds;
+function keysOfKind(entries: ReadonlyMap<string, unknown>, kind: string): readonly string[] {
+  const keys: string[] = [];
+  for (const key of entries.keys()) if (key[0] === kind) keys.push(key);
+  return keys;
 }

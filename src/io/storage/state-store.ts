@@ -72,8 +72,14 @@ export class LmdbStateStore implements StateStore {
   write(...parts: readonly Iterable<readonly [string, StateValue]>[]): void {
     if (this.#failure !== undefined) throw this.#failure;
     for (const entries of parts) this.#waiting.add(entries);
-    if (this.#waiting.size > inlineMax) return this.#commit();
-    this.#timer ??= setTimeout(() => this.#commitLater(), waitingMs);
+    this.#commitInTime();
+  }
+
+  /** Commits many entries now, and few later: more may follow, and then they all go to the thread. */
+  #commitInTime(): void {
+    if (this.#waiting.size > inlineMax) this.#commit();
+    else if (this.#waiting.size > 0)
+      this.#timer ??= setTimeout(() => this.#commitLater(), waitingMs);
   }
 
   /** Commits outside of a call. The next write throws a failure. */
@@ -120,7 +126,7 @@ export class LmdbStateStore implements StateStore {
       )
       .finally(() => {
         this.#thread = undefined;
-        if (this.#failure === undefined) this.#commitLater();
+        if (this.#failure === undefined) this.#commitInTime();
       });
   }
 

@@ -6,7 +6,7 @@ import type { EntryBatch } from "./state-database.ts";
 type Entry = readonly [string, Uint8Array | undefined];
 
 /** Entries per message to the thread, which take a few milliseconds to pack. */
-const handedAtOnce = 4096;
+const handedAtOnce = 1024;
 /** Large commits often follow one another, and to start a thread takes longer than to write one. Milliseconds. */
 const staysMs = 5000;
 
@@ -47,6 +47,8 @@ export class WritingThread {
     const thread = new Worker(new URL("./state-writer.js", import.meta.url), {
       workerData: this.#directory,
       execArgv: [],
+      // Nearly all that it allocates lives until the commit, or not at all.
+      resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     this.#thread = thread;
     // Whoever waits for an answer gets the error, too.
