@@ -52,15 +52,11 @@ async function startAll(net: Net): Promise<void> {
 }
 
 async function everywhere(net: Net, height: number): Promise<void> {
-  let missing = [...net.hosts.values()];
-  const areThere = async (): Promise<boolean> => {
-    const heights = await Promise.all(
-      missing.map(async (host) => (await host.tryStatus())?.height),
-    );
-    missing = missing.filter((_, i) => (heights[i] ?? 0) < height);
-    return missing.length === 0;
-  };
-  await until(areThere, 600_000, `all hosts have height ${height}`);
+  // One after the other: to ask all of them again and again takes a fifth of the cores that they share.
+  for (const host of net.hosts.values()) {
+    const isThere = async (): Promise<boolean> => ((await host.tryStatus())?.height ?? 0) >= height;
+    await until(isThere, 600_000, `${host.host.name} has height ${height}`);
+  }
 }
 
 /** Returns the bytes sent over loopback so far, with all headers. */

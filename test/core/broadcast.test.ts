@@ -365,7 +365,12 @@ describe("serving many hosts", () => {
 
   test("pieces: each is offered to few hosts at first, and to more over time", () => {
     const random = new Prng(6);
-    const ration = new Ration(100, { copies: 2, moreMs: 1000, atOnce: 25, random });
+    const ration = new Ration(Array(100).fill(10), {
+      copies: 2,
+      moreMs: 1000,
+      bytesAtOnce: 250,
+      random,
+    });
     const isHere = (piece: number): boolean => piece !== 13;
     const from = (asker: string, origin = asker) => ({ asker, origin });
     const given = new Map<number, number>();
@@ -384,11 +389,21 @@ describe("serving many hosts", () => {
     assert.equal(ration.offer(from("late"), isHere, 999).size, 0);
     assert.ok(ration.offer(from("late"), isHere, 1000).size > 0);
     // The clock may jump back.
-    const back = new Ration(10, { copies: 2, moreMs: 1000, atOnce: 10, random });
+    const back = new Ration(Array(10).fill(10), {
+      copies: 2,
+      moreMs: 1000,
+      bytesAtOnce: 100,
+      random,
+    });
     back.offer(from("a"), () => true, 9000);
     assert.equal(back.offer(from("b"), () => true, 0).size, 10);
     // Many names at one address get half of the copies, and leave the rest to others.
-    const other = new Ration(100, { copies: 2, moreMs: 1e9, atOnce: 25, random });
+    const other = new Ration(Array(100).fill(10), {
+      copies: 2,
+      moreMs: 1e9,
+      bytesAtOnce: 250,
+      random,
+    });
     for (let i = 0; i < 50; i++) other.offer(from(`name ${i}`, "one address"), isHere, 0);
     assert.equal(other.offer(from("honest"), isHere, 0).size, 25);
   });

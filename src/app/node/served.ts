@@ -131,6 +131,8 @@ function neighboursOf({ neighbours, store, fetcher, reader }: Basis & Play): Nei
   const offers = new Offers(store.blobs, {
     ...{ arriving, lists },
     copies: reader === undefined ? copies.writer : copies.reader,
+    // Only neighbours ask a reader. All ask the writers.
+    liftsWhenWhole: reader !== undefined,
   });
   return {
     part: (digest, start, end) => arriving.read(digest, start, end),

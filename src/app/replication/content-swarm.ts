@@ -4,7 +4,15 @@ import { type Digest, Prng } from "../../core/base/index.ts";
 import { type Holder, rarestFirst } from "../../core/broadcast/index.ts";
 import { Avoided, askBytes, type Reach } from "../http/index.ts";
 import type { ArrivingBlobs } from "./arriving-blobs.ts";
-import { hasBit, type Part, type Parted, type Piece, setBit } from "./pieces.ts";
+import {
+  hasBit,
+  type Part,
+  type Parted,
+  type Piece,
+  partBytes,
+  setBit,
+  shareOf,
+} from "./pieces.ts";
 
 /** Sources asked for offers in one round. Each round asks others. */
 const askedAtOnce = 4;
@@ -43,6 +51,12 @@ export interface Together {
   readonly isOver: () => boolean;
 }
 
+/** A missing piece, by its number in the update. */
+interface Lacking {
+  readonly piece: number;
+  readonly size: number;
+}
+
 /** Fetches the content of an update together with other hosts that want it, which exchange the pieces they have. */
 export class ContentSwarm {
   readonly #sources: ContentSources;
@@ -71,6 +85,7 @@ export class ContentSwarm {
     let restedMs: number = restMs.first;
     let lastMs = performance.now();
     let before = Number.POSITIVE_INFINITY;
+    const failed = new Set<string>();
     while (missing.size > 0 && !isOver()) {
       const wanted = await this.#wanted(of);
       // What is still missing can be fetched only as a whole.
@@ -83,29 +98,20 @@ export class ContentSwarm {
         restedMs = Math.min(2 * restedMs, restMs.longest);
       }
       before = wanted.length;
-      const holders = await this.#holders(
-        changes,
-        wanted.map(({ piece }) => piece),
-      );
+      const holders = await this.#holders(changes, wanted, { share: shareOf(of.pieces), failed });
       const plan = rarestFirst(wanted, holders, { random: this.#random, room: roomBytes });
       await Promise.all(
-        [...plan].map(([source, asked]) =>
-          this.#fetchFrom(
-            source,
-            asked.map((piece) => of.pieces[piece] as Piece),
-            of,
-          ),
-        ),
+        [...plan].map(async ([source, asked]) => {
+          const pieces = asked.map((piece) => of.pieces[piece] as Piece);
+          if (!(await this.#fetchFrom(source, pieces, of))) failed.add(source);
+        }),
       );
     }
   }
 
   /** Returns the missing pieces, and completes large blobs of which all parts have arrived. */
-  async #wanted({
-    pieces,
-    missing,
-  }: Together): Promise<readonly { readonly piece: number; readonly size: number }[]> {
-    const wanted: { readonly piece: number; readonly size: number }[] = [];
+  async #wanted({ pieces, missing }: Together): Promise<readonly Lacking[]> {
+    const wanted: Lacking[] = [];
     const arrived = new Map<Digest, Parted>();
     const lacking = new Set<Digest>();
     for (const [piece, { digest, size, part }] of pieces.entries()) {
@@ -125,11 +131,12 @@ export class ContentSwarm {
     return !this.#arriving.isParted(blob) || this.#arriving.has(blob.digest, start, end);
   }
 
+  /** Returns whether the source delivered all pieces. */
   async #fetchFrom(
     source: string,
     pieces: readonly Piece[],
     { fetch, fetchPart }: Together,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const whole = pieces.filter(({ part }) => part === undefined);
     const wanted = new Map(whole.map(({ digest, size }) => [digest, size]));
     let isGood = whole.length === 0 || ((await fetch(source, wanted)) && wanted.size === 0);
@@ -137,27 +144,35 @@ export class ContentSwarm {
       if (isGood && part !== undefined) isGood = await fetchPart(source, part);
     if (isGood) this.#avoided.delivered(source);
     else this.#avoided.failed(source);
+    return isGood;
   }
 
   /**
    * Asks some sources what they offer: mostly neighbours, and one writer, since writers have the content first. Each is
    * asked only for what the ones before did not offer, because pieces that are offered and not fetched are withheld
-   * from others.
+   * from others. Those that `failed` to deliver something of this update come last.
    */
-  async #holders(changes: Digest, wanted: readonly number[]): Promise<readonly Holder[]> {
+  async #holders(
+    changes: Digest,
+    wanted: readonly Lacking[],
+    { share, failed }: { readonly share: number; readonly failed: ReadonlySet<string> },
+  ): Promise<readonly Holder[]> {
     const isGood = (source: string): boolean => !this.#avoided.has(source);
     const near = this.#random.shuffled(this.#sources.near().filter(isGood));
     const anchors = this.#random.shuffled(this.#sources.anchors().filter(isGood));
     const asked = [...new Set([...anchors.slice(0, 1), ...near, ...anchors])].slice(0, askedAtOnce);
-    const lacking = new Set(wanted);
+    const inTurn = this.#random
+      .shuffled(asked)
+      .toSorted((a, b) => Number(failed.has(a)) - Number(failed.has(b)));
+    let lacking = wanted;
     const holders: Holder[] = [];
-    for (const source of this.#random.shuffled(asked)) {
-      if (lacking.size === 0) break;
+    for (const source of inTurn) {
+      if (lacking.length === 0) break;
       const bits = await this.#offers(source, changes, lacking);
-      const all = bits === undefined ? [] : [...lacking].filter((piece) => hasBit(bits, piece));
-      // A source that offers everything may deliver nothing, so it gets only its share of the requests.
-      const offered = new Set(all.slice(0, Math.ceil(wanted.length / askedAtOnce)));
-      for (const piece of offered) lacking.delete(piece);
+      const all = bits === undefined ? [] : lacking.filter(({ piece }) => hasBit(bits, piece));
+      // A source that offers everything may deliver nothing, so it is asked for no more than an honest one offers.
+      const offered = firstOf(all, share + partBytes);
+      lacking = lacking.filter(({ piece }) => !offered.has(piece));
       holders.push({ source, has: (piece) => offered.has(piece) });
     }
     return holders;
@@ -166,11 +181,11 @@ export class ContentSwarm {
   async #offers(
     source: string,
     changes: Digest,
-    wanted: ReadonlySet<number>,
+    wanted: readonly Lacking[],
   ): Promise<Uint8Array | undefined> {
-    const last = [...wanted].reduce((most, piece) => Math.max(most, piece), 0);
+    const last = wanted.at(-1)?.piece ?? 0;
     const bits = new Uint8Array(1 + (last >> 3));
-    for (const piece of wanted) setBit(bits, piece);
+    for (const { piece } of wanted) setBit(bits, piece);
     return askBytes(`${source}/.smalti/v1/offers/${changes}?by=${this.#name}`, bitsMax, {
       method: "POST",
       headers: { "content-type": "application/octet-stream" },
@@ -182,4 +197,16 @@ export class ContentSwarm {
       return undefined;
     });
   }
+}
+
+/** Returns the first pieces, up to the one that reaches so many bytes. */
+function firstOf(pieces: readonly Lacking[], bytes: number): ReadonlySet<number> {
+  const first = new Set<number>();
+  let left = bytes;
+  for (const { piece, size } of pieces) {
+    if (left <= 0) break;
+    first.add(piece);
+    left -= size;
+  }
+  return first;
 }

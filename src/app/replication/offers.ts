@@ -5,7 +5,7 @@ import type { BlobStore } from "../../io/ports/index.ts";
 import { Limiter, runInSlices } from "../pace/index.ts";
 import type { ArrivingBlobs } from "./arriving-blobs.ts";
 import type { ChangeLists } from "./change-lists.ts";
-import { hasBit, type Piece, piecesOf, setBit } from "./pieces.ts";
+import { bytesOf, hasBit, type Piece, piecesOf, setBit, shareOf } from "./pieces.ts";
 
 /** Updates whose pieces are remembered: those requested last. */
 const keptMax = 8;
@@ -18,8 +18,6 @@ export const offeredListBytesMax = 1024 * 1024;
 /** Time that the first receivers get to pass a piece on: `copyMs` milliseconds, and more for larger updates. */
 const copyMs = 4000;
 const bytesPerMs = 1000;
-/** Bytes offered to one host at a time, roughly. It gets the rest from others. */
-const partBytes = 8 * 1024 * 1024;
 
 interface Offered {
   readonly pieces: readonly Piece[];
@@ -32,21 +30,26 @@ export class Offers {
   readonly #lists: Pick<ChangeLists, "read">;
   readonly #arriving: Pick<ArrivingBlobs, "has">;
   readonly #copies: number;
+  readonly #liftsWhenWhole: boolean;
   readonly #offered = new Map<Digest, Promise<Offered | undefined>>();
   readonly #reading = new Limiter(2);
 
   /**
-   * `copies` is the number of hosts to which each piece is offered at first. `arriving` knows the parts of large blobs.
+   * `copies` is the number of hosts to which each piece is offered at first. With `liftsWhenWhole`, that ends once this
+   * host has all of an update: a host whose neighbours have used up their copies of a piece would wait long for it.
+   * `arriving` knows the parts of large blobs.
    */
   constructor(
     blobs: Pick<BlobStore, "size">,
     {
       arriving,
       copies,
+      liftsWhenWhole = false,
       lists,
     }: {
       readonly arriving: Pick<ArrivingBlobs, "has">;
       readonly copies: number;
+      readonly liftsWhenWhole?: boolean;
       readonly lists: Pick<ChangeLists, "read">;
     },
   ) {
@@ -54,6 +57,7 @@ export class Offers {
     this.#arriving = arriving;
     this.#lists = lists;
     this.#copies = copies;
+    this.#liftsWhenWhole = liftsWhenWhole;
   }
 
   /**
@@ -69,13 +73,13 @@ export class Offers {
     const offered = await this.#find(changes);
     if (offered === undefined) return undefined;
     const { pieces, ration } = offered;
-    const isHere = (piece: number): boolean => {
-      if (!hasBit(wanted, piece)) return false;
-      const { digest, size, part } = pieces[piece] as Piece;
-      return this.#arriving.has(digest, part?.start ?? 0, part?.end ?? size);
-    };
+    const isHere = ({ digest, size, part }: Piece): boolean =>
+      this.#arriving.has(digest, part?.start ?? 0, part?.end ?? size);
+    if (this.#liftsWhenWhole && pieces.every(isHere)) ration.lift();
+    const isGiven = (piece: number): boolean =>
+      hasBit(wanted, piece) && isHere(pieces[piece] as Piece);
     const bits = new Uint8Array(Math.ceil(pieces.length / 8));
-    for (const piece of ration.offer(asker, isHere, performance.now()))
+    for (const piece of ration.offer(asker, isGiven, performance.now()))
       if (hasBit(wanted, piece)) setBit(bits, piece);
     return bits;
   }
@@ -97,13 +101,10 @@ export class Offers {
     const read = await runInSlices((await this.#lists.read(changes)).read());
     if (!read.ok) return undefined;
     const pieces = piecesOf(read.value);
-    const bytes = pieces.reduce((sum, { size }) => sum + size, 0);
-    const moreMs = copyMs + bytes / bytesPerMs;
+    const moreMs = copyMs + bytesOf(pieces) / bytesPerMs;
     const random = new Prng(randomBytes(4).readUInt32LE());
-    const ration = new Ration(pieces.length, {
-      ...{ copies: this.#copies, moreMs, random },
-      atOnce: Math.ceil((pieces.length * partBytes) / Math.max(partBytes, bytes)),
-    });
-    return { pieces, ration };
+    const sizes = pieces.map(({ size }) => size);
+    const by = { copies: this.#copies, moreMs, random, bytesAtOnce: shareOf(pieces) };
+    return { pieces, ration: new Ration(sizes, by) };
   }
 }

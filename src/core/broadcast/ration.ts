@@ -4,15 +4,18 @@ import { assert, type Prng } from "../base/index.ts";
 const askersMax = 1024;
 /** Origins whose offers are counted. The one that asked longest ago is forgotten. */
 const originsMax = 64;
+/** Askers to which one piece is ever offered: a byte counts them. */
+const copiesMax = 255;
 
 /**
  * Rations the pieces that a host offers while many others want all of them. It offers each piece to few askers, and
  * different pieces to each. They get the rest from one another, so the host's upload does not grow with their number.
  */
 export class Ration {
-  readonly #copies: number;
+  #copies: number;
   readonly #moreMs: number;
-  readonly #atOnce: number;
+  readonly #sizes: readonly number[];
+  readonly #bytesAtOnce: number;
   readonly #random: Prng;
   /** Piece → number of askers it was offered to. */
   readonly #given: Uint8Array;
@@ -23,26 +26,32 @@ export class Ration {
   #sinceMs: number | undefined;
 
   /**
-   * Offers each of the `pieces` to `copies` askers at first. One more may have it after `moreMs` milliseconds, another
+   * Offers each piece, of these `sizes` in bytes, to `copies` askers at first. One more may have it after `moreMs` milliseconds, another
    * one after twice as long, and so on, since the first ones may not share it.
    */
   constructor(
-    pieces: number,
+    sizes: readonly number[],
     by: {
       readonly copies: number;
       readonly moreMs: number;
-      /** Pieces that are offered to one asker at a time. */
-      readonly atOnce: number;
+      /** An offer ends with the piece that reaches so many new bytes. */
+      readonly bytesAtOnce: number;
       readonly random: Prng;
     },
   ) {
-    const { copies, moreMs, atOnce, random } = by;
+    const { copies, moreMs, bytesAtOnce, random } = by;
     assert(copies > 0 && moreMs > 0, "every piece is offered, and later to more");
-    this.#atOnce = atOnce;
+    this.#sizes = sizes;
+    this.#bytesAtOnce = bytesAtOnce;
     this.#copies = copies;
     this.#moreMs = moreMs;
     this.#random = random;
-    this.#given = new Uint8Array(pieces);
+    this.#given = new Uint8Array(sizes.length);
+  }
+
+  /** From now on, offers each piece to nearly any number of askers, but still in offers of the usual size. */
+  lift(): void {
+    this.#copies = copiesMax;
   }
 
   /**
@@ -54,18 +63,17 @@ export class Ration {
     isHere: (piece: number) => boolean,
     nowMs: number,
   ): ReadonlySet<number> {
-    const offered = this.#offers.get(asker) ?? new Set<number>();
-    this.#offers.delete(asker);
-    this.#offers.set(asker, offered);
-    for (const oldest of this.#offers.keys())
-      if (this.#offers.size > askersMax) this.#offers.delete(oldest);
+    const offered = this.#offeredTo(asker);
     this.#sinceMs ??= nowMs;
     // Wall clocks go backwards.
     const ageMs = Math.max(0, nowMs - this.#sinceMs);
-    const most = Math.min(255, this.#copies + Math.floor(Math.log2(1 + ageMs / this.#moreMs)));
+    const most = Math.min(
+      copiesMax,
+      this.#copies + Math.floor(Math.log2(1 + ageMs / this.#moreMs)),
+    );
     const count = this.#given.length;
     const there = this.#takenAt(origin);
-    let left = this.#atOnce;
+    let left = this.#bytesAtOnce;
     const from = this.#random.below(count);
     for (let i = 0; i < count && left > 0; i++) {
       const piece = (from + i) % count;
@@ -77,11 +85,21 @@ export class Ration {
       there[piece] = taken + 1;
       this.#given[piece] = given + 1;
       offered.add(piece);
-      left--;
+      left -= this.#sizes[piece] ?? 0;
     }
     assert(offered.size <= count, "only existing pieces are offered");
     assert(this.#offers.size <= askersMax, "the remembered askers are bounded");
     assert(this.#origins.size <= originsMax, "the remembered origins are bounded");
+    return offered;
+  }
+
+  /** Returns the offers to an asker, as the one that asked last. */
+  #offeredTo(asker: string): Set<number> {
+    const offered = this.#offers.get(asker) ?? new Set<number>();
+    this.#offers.delete(asker);
+    this.#offers.set(asker, offered);
+    for (const oldest of this.#offers.keys())
+      if (this.#offers.size > askersMax) this.#offers.delete(oldest);
     return offered;
   }
 
