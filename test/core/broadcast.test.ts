@@ -408,6 +408,17 @@ describe("serving many hosts", () => {
     assert.equal(other.offer(from("honest"), isHere, 0).size, 25);
   });
 
+  test("pieces: an offer is measured in bytes, so no host is offered all parts of a large file", () => {
+    const sizes = [...Array<number>(32).fill(2000), ...Array<number>(1000).fill(1)];
+    const by = { copies: 1, moreMs: 1e9, bytesAtOnce: 8000, random: new Prng(6) };
+    const ration = new Ration(sizes, by);
+    const offers = Array.from({ length: 10 }, (_, i) => [
+      ...ration.offer({ asker: `${i}`, origin: `${i}` }, () => true, 0),
+    ]);
+    for (const offer of offers) assert.ok(offer.filter((piece) => piece < 32).length <= 4);
+    assert.equal(offers.flat().length, sizes.length);
+  });
+
   test("piece requests: each piece once, the rarest first, no holder overloaded", () => {
     const holding = fc.array(fc.uniqueArray(fc.nat(29)), { minLength: 1, maxLength: 6 });
     fc.assert(

@@ -168,6 +168,51 @@ describe("fetching an update from several sources", () => {
     assert.equal(missing.size, 0);
   });
 
+  test("a reader that has all of an update offers it to any neighbour; others ration it", async () => {
+    const served = async (liftsWhenWhole: boolean, stored: readonly Uint8Array[]) => {
+      const blobs = new SimBlobStore();
+      await blobs.putSmall([list, ...stored].map((bytes) => ({ digest: digestOf(bytes), bytes })));
+      const whole = { digest: digestOf(large), size: large.length, offset: 0 };
+      await blobs.putLarge(whole, inPieces(large));
+      const of = { arriving: new ArrivingBlobs(blobs), lists: new ChangeLists(blobs) };
+      const offers = new Offers(blobs, { ...of, copies: 4, liftsWhenWhole });
+      const first = Uint8Array.of(1);
+      const asking = Array.from({ length: 10 }, (_, i) =>
+        offers.of(ref.digest, { asker: `${i}`, origin: `${i}` }, first),
+      );
+      return (await Promise.all(asking)).filter((bits) => bits?.[0] === 1).length;
+    };
+    assert.equal(await served(true, small), 10);
+    assert.equal(await served(true, small.slice(1)), 4);
+    assert.equal(await served(false, small), 4);
+  });
+
+  test("all that a source offers is fetched at once, and one that failed is asked last", async (t) => {
+    const urls = [(await sourceOf("silent")).url, (await sourceOf("silent")).url];
+    const now = performance.now.bind(performance);
+    let aheadMs = 0;
+    t.mock.method(performance, "now", () => now() + aheadMs);
+    for (let run = 0; run < 10; run++) {
+      const pieces = small.map((bytes) => ({ digest: digestOf(bytes), size: bytes.length }));
+      const missing = new Map(pieces.map(({ digest, size }) => [digest, size]));
+      const sources = { near: () => urls, anchors: () => [] };
+      const asked: string[] = [];
+      await new ContentSwarm(sources, new ArrivingBlobs(new SimBlobStore())).run(ref.digest, {
+        ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
+        fetch: async (source, wanted) => {
+          if (asked.push(source) > 1) for (const some of [missing, wanted]) some.clear();
+          else assert.equal(wanted.size, pieces.length);
+          // By the next round, it is not avoided any more.
+          setImmediate(() => {
+            aheadMs += 2000;
+          });
+          return wanted.size === 0;
+        },
+      });
+      assert.deepEqual(asked.toSorted(), urls.toSorted());
+    }
+  });
+
   test("every honest source delivers a share", async () => {
     const { from } = await fetched(["honest", "honest", "honest"]);
     assert.equal(from, 3);

@@ -89,7 +89,7 @@ export class ArrivingBlobs {
   readonly #blobs: BlobStore;
   readonly #reach: Reach | undefined;
   /** Blob and list of chunks → what will be known. */
-  readonly #opening = new Map<string, Promise<Arriving | undefined>>();
+  readonly #opening = new Map<string, Promise<Arriving>>();
   readonly #known = new LRUCache<Digest, Arriving>({
     maxSize: remembered.chunks,
     sizeCalculation: ({ count }) => count,
@@ -199,35 +199,47 @@ export class ArrivingBlobs {
     }
   }
 
-  #open(
-    source: string,
-    blob: Parted,
-    of: { readonly base: Digest | undefined; readonly patienceMs: number },
-  ): Promise<Arriving | undefined> {
-    const name = claimOf(blob);
-    const known = this.#known.get(blob.digest);
-    if (known?.claim === name) return Promise.resolve(known);
-    const begun = this.#opening.get(name);
-    if (begun !== undefined) return begun;
-    if (this.#untrue.get(name)?.has(source) === true) return Promise.resolve(undefined);
-    const opening = this.#begin(source, blob, of).finally(() => this.#opening.delete(name));
-    this.#opening.set(name, opening);
-    return opening;
-  }
-
-  async #begin(
+  /** Each source is asked for the list on its own, so that none waits for a silent one, or is blamed for it. */
+  async #open(
     source: string,
     blob: Parted,
     { base, patienceMs }: { readonly base: Digest | undefined; readonly patienceMs: number },
   ): Promise<Arriving | undefined> {
+    const opened = this.#opened(blob);
+    if (opened !== undefined) return opened;
+    const list = await this.#listFrom(source, blob, patienceMs);
+    if (list === undefined) return undefined;
+    const name = claimOf(blob);
+    const meanwhile = this.#opened(blob);
+    if (meanwhile !== undefined) return meanwhile;
+    const opening = this.#begin(blob, list, base).finally(() => this.#opening.delete(name));
+    this.#opening.set(name, opening);
+    return opening;
+  }
+
+  #opened(blob: Parted): Arriving | Promise<Arriving> | undefined {
+    const known = this.#known.get(blob.digest);
+    return known?.claim === claimOf(blob) ? known : this.#opening.get(claimOf(blob));
+  }
+
+  /** Returns the list of chunks that the publisher named; `undefined` if the source has another one. */
+  async #listFrom(
+    source: string,
+    blob: Parted,
+    patienceMs: number,
+  ): Promise<Uint8Array | undefined> {
     const { digest, size, chunks } = blob;
+    if (this.#untrue.get(claimOf(blob))?.has(source) === true) return undefined;
     const bytes = 32 * Math.ceil(size / chunk);
     const url = `${source}/.smalti/v1/blobs/${digest}/chunks`;
     const list = new Uint8Array(await askBytes(url, bytes, { patienceMs, reach: this.#reach }));
-    if (list.length !== bytes || chunksDigest(list) !== chunks) {
-      this.#onOtherList(claimOf(blob), source);
-      return undefined;
-    }
+    if (list.length === bytes && chunksDigest(list) === chunks) return list;
+    this.#onOtherList(claimOf(blob), source);
+    return undefined;
+  }
+
+  async #begin(blob: Parted, list: Uint8Array, base: Digest | undefined): Promise<Arriving> {
+    const { digest, size } = blob;
     const arriving = new Arriving(list, blob);
     await this.#takeUp(digest, size, arriving);
     if (base !== undefined) await this.#takeOver(base, { digest, size }, arriving);

@@ -4,15 +4,7 @@ import { type Digest, Prng } from "../../core/base/index.ts";
 import { type Holder, rarestFirst } from "../../core/broadcast/index.ts";
 import { Avoided, askBytes, type Reach } from "../http/index.ts";
 import type { ArrivingBlobs } from "./arriving-blobs.ts";
-import {
-  hasBit,
-  type Part,
-  type Parted,
-  type Piece,
-  partBytes,
-  setBit,
-  shareOf,
-} from "./pieces.ts";
+import { hasBit, type Part, type Parted, type Piece, setBit, shareOf } from "./pieces.ts";
 
 /** Sources asked for offers in one round. Each round asks others. */
 const askedAtOnce = 4;
@@ -103,7 +95,8 @@ export class ContentSwarm {
       await Promise.all(
         [...plan].map(async ([source, asked]) => {
           const pieces = asked.map((piece) => of.pieces[piece] as Piece);
-          if (!(await this.#fetchFrom(source, pieces, of))) failed.add(source);
+          if (await this.#fetchFrom(source, pieces, of)) failed.delete(source);
+          else failed.add(source);
         }),
       );
     }
@@ -150,7 +143,7 @@ export class ContentSwarm {
   /**
    * Asks some sources what they offer: mostly neighbours, and one writer, since writers have the content first. Each is
    * asked only for what the ones before did not offer, because pieces that are offered and not fetched are withheld
-   * from others. Those that `failed` to deliver something of this update come last.
+   * from others. Those that `failed` to deliver the last time are asked only if no other one offers anything.
    */
   async #holders(
     changes: Digest,
@@ -166,12 +159,14 @@ export class ContentSwarm {
       .toSorted((a, b) => Number(failed.has(a)) - Number(failed.has(b)));
     let lacking = wanted;
     const holders: Holder[] = [];
+    let hasGoodOffer = false;
     for (const source of inTurn) {
-      if (lacking.length === 0) break;
+      if (lacking.length === 0 || (hasGoodOffer && failed.has(source))) break;
       const bits = await this.#offers(source, changes, lacking);
       const all = bits === undefined ? [] : lacking.filter(({ piece }) => hasBit(bits, piece));
       // A source that offers everything may deliver nothing, so it is asked for no more than an honest one offers.
-      const offered = firstOf(all, share + partBytes);
+      const offered = firstOf(all, share);
+      hasGoodOffer ||= offered.size > 0 && !failed.has(source);
       lacking = lacking.filter(({ piece }) => !offered.has(piece));
       holders.push({ source, has: (piece) => offered.has(piece) });
     }

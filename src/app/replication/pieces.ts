@@ -2,7 +2,7 @@ import { type Digest, limits } from "../../core/base/index.ts";
 import type { ChangeList } from "../../core/mirror/index.ts";
 
 /** Size of the parts of large blobs that are offered and requested separately, bytes. They consist of whole chunks. */
-export const partBytes: number = 8 * limits.blobChunkBytes;
+const partBytes = 8 * limits.blobChunkBytes;
 /** If an update had more pieces than this, its large blobs are not split into parts. */
 const piecesMax = 65_536;
 
@@ -58,7 +58,7 @@ export function bytesOf(pieces: readonly { readonly size: number }[]): number {
 
 /** Returns the bytes of an update that one host offers to another at a time, which gets the rest from others. */
 export function shareOf(pieces: readonly Piece[]): number {
-  return Math.max(partBytes, Math.min(4 * partBytes, bytesOf(pieces) / 4));
+  return partBytes * Math.max(1, Math.min(4, Math.floor(bytesOf(pieces) / 4 / partBytes)));
 }
 
 /** Whether the bit of a piece is set. The first piece has the lowest bit of the first byte. */
