@@ -126,7 +126,7 @@ export async function benchServe(options: {
     const ours: readonly Server[] = [
       { ...own, name: "smalti, on the bare socket" },
       { ...own, name: "smalti, in Node's server", field: ["Connection", "keep-alive, te"] },
-      { ...own, name: "smalti, in the framework", field: ["X-Forwarded-For", "192.0.2.1"] },
+      { ...own, name: "smalti, in the framework", field: ["X-Unknown", "1"] },
     ];
     const rows: ServeRow[] = [];
     const theirs = nginx && { name: "nginx", base: nginx.url, pid: nginx.pid };

@@ -119,6 +119,8 @@ function unitFiles(directory) {
 
 /** Source files → the tests nearest to them, quickest first. These run before all others. */
 const near = [
+  [/bare-requests/, ["bare-requests"]],
+  [/content-swarm|replication\/offers/, ["content-swarm"]],
   [/joint|signings|secret\/(numbers|frost)/, ["frost", "joint-key"]],
   [/embargo|core\/secret/, ["embargo", "dealing"]],
   [

@@ -1620,4 +1620,59 @@ export const mutants = [
     put: "if (false)",
     says: "a stranger's signature is kept under an update",
   },
+  // ── serving and fetching ──
+  {
+    file: "app/gateway/bare-requests.js",
+    find: "socket.read(0);",
+    put: "",
+    says: "a connection that is handed over loses its back-pressure",
+  },
+  {
+    file: "app/gateway/bare-requests.js",
+    find: "if (this.#socket.writableLength > 0)",
+    put: "if (false)",
+    says: "answers pile up for a client that does not read",
+  },
+  {
+    file: "app/gateway/bare-requests.js",
+    find: "error: () => this.#socket.destroy(),",
+    put: "",
+    says: "a client's reset ends the host",
+  },
+  {
+    file: "app/gateway/bare-requests.js",
+    find: "this.#socket.setTimeout(firstMs);",
+    put: "",
+    says: "a silent connection stays for ever",
+  },
+  {
+    file: "app/gateway/bare-requests.js",
+    find: "close: () => this.#parts.bare.delete(this.#socket),",
+    put: "",
+    says: "closed connections are remembered for ever",
+  },
+  {
+    file: "app/gateway/bare-requests.js",
+    find: "i < limits.httpPipelinedMax && ",
+    put: "",
+    says: "any number of requests are answered in one piece",
+  },
+  {
+    file: "app/gateway/bare-requests.js",
+    find: 'socket.write("", () => this.#keepAlive());',
+    put: "",
+    says: "a connection that was slow once idles for minutes",
+  },
+  {
+    file: "app/replication/content-swarm.js",
+    find: "hasShare ||= isFull && ",
+    put: "hasShare ||= offered.size > 0 && ",
+    says: "a source that gives little keeps the others out",
+  },
+  {
+    file: "app/replication/offers.js",
+    find: " && pieces.every(isHere)",
+    put: "",
+    says: "a reader rations nothing",
+  },
 ];

@@ -8,7 +8,7 @@ const loadedMs = 250;
 /**
  * Has V8 optimise only code that runs long, while the process is young. Node 20 has no quick optimiser, and spends a fifth
  * of that time on functions that are hardly called again. V8 does not promise that its flags can be changed while it runs,
- * so this is done only in the version that was tried, and never in a writer (`docs/decisions/51-cold-code.md`).
+ * so this is done only in the version that was tried. A writer runs for long, and gains nothing (`docs/decisions/51-cold-code.md`).
  */
 export function optimiseLater(): void {
   if (!process.versions.v8.startsWith("11.3.")) return;

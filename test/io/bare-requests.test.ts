@@ -7,13 +7,14 @@ import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import type { FastifyInstance } from "fastify";
 import { configureServer, listenOn, treeRoutes } from "../../src/app/gateway/index.ts";
+import { limits } from "../../src/core/base/index.ts";
 import { MemoryHost } from "../support/memory-host.ts";
 import { draws } from "../support/scope.ts";
 import { until } from "../support/until.ts";
 
 const get = (path: string, ...fields: string[]): string =>
   `GET ${path} HTTP/1.1\r\n${["Host: a", ...fields].join("\r\n")}\r\n\r\n`;
-const hot = get("/t/a", "User-Agent: curl");
+const hot = get("/t/a", "User-Agent: curl", "X-Forwarded-For: 192.0.2.1");
 const last = get("/t/a", "Connection: close");
 
 /** Sorts the fields of each answer, and drops the date and the number of requests that a connection has left. */
@@ -152,6 +153,45 @@ describe("requests that are answered on the bare socket", () => {
     client.write(last);
     const answers = String(await buffer(client));
     assert.equal(answers.match(/\r\n\r\nx{60000}HTTP/g)?.length, asked);
+  });
+
+  test("give a slow client more time, until it has its answer", async () => {
+    const { client, own } = await connection();
+    let asked = 0;
+    for (; own.writableLength === 0; asked++) {
+      const before = own.bytesRead;
+      client.write(get("/t/big"));
+      while (own.bytesRead === before) await setImmediate();
+    }
+    const idleMs = own.timeout;
+    own.emit("timeout");
+    assert.equal(own.timeout, server.server.timeout);
+    const answers = buffer(client);
+    await until(() => own.timeout === idleMs, 20_000, "the connection is idle again");
+    own.emit("timeout");
+    assert.equal(String(await answers).match(/\r\n\r\nx{60000}/g)?.length, asked);
+    assert.equal(parsed, 0);
+  });
+
+  test("are a bounded number at once", async () => {
+    const answers = await talk(hot.repeat(limits.httpPipelinedMax + 5) + last);
+    assert.equal(answers.match(/200 OK/g)?.length, limits.httpPipelinedMax + 6);
+    assert.equal(parsed, 6);
+  });
+
+  test("leave a silent connection to Node's server, and survive a reset", async (t) => {
+    const [silent, reset] = [await connection(), await connection()];
+    reset.client.write(hot);
+    await once(reset.client, "data");
+    reset.client.resetAndDestroy();
+    await new Promise((closed) => reset.own.once("close", closed));
+    await until(() => silent.own.timeout === server.server.timeout, 20_000, "Node has it");
+    silent.client.write(hot + last);
+    assert.equal(String(await buffer(silent.client)).match(/200 OK/g)?.length, 2);
+    assert.equal(parsed, 2);
+    const destroy = t.mock.method(reset.own, "destroy");
+    await server.close();
+    assert.equal(destroy.mock.callCount(), 0, "a closed connection is forgotten");
   });
 
   test("do not lift the back-pressure on an upload that follows", async () => {

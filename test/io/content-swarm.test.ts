@@ -37,8 +37,8 @@ const files = [large, ...small].map((bytes, i) => {
 const list = encodeChanges({ tree: "t", baseHeight: 0, changes: files });
 const ref = { digest: changesDigest(list), bytes: list.length };
 
-/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes. */
-type Kind = "honest" | "silent" | "corrupt";
+/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece. */
+type Kind = "honest" | "silent" | "corrupt" | "stingy";
 
 describe("fetching an update from several sources", () => {
   const servers: Server[] = [];
@@ -70,6 +70,9 @@ describe("fetching an update from several sources", () => {
       const digest = (/[0-9a-f]{64}/.exec(pathname)?.[0] ?? "") as Digest;
       if (pathname.includes("/offers/")) {
         const wanted = Buffer.concat(body);
+        const first = wanted.findIndex((byte) => byte > 0);
+        if (kind === "stingy")
+          return void response.end(wanted.map((byte, i) => (i === first ? byte & -byte : 0)));
         const bits =
           kind === "honest"
             ? await offers.of(digest, { asker: "asker", origin: "here" }, wanted)
@@ -211,6 +214,36 @@ describe("fetching an update from several sources", () => {
       });
       assert.deepEqual(asked.toSorted(), urls.toSorted());
     }
+  });
+
+  test("a source that gives little keeps no other one out, and none is asked for all tiny files", async (t) => {
+    const [stingy, other] = [await sourceOf("stingy"), await sourceOf("silent")];
+    const pieces = Array.from({ length: 2000 }, (_, i) => ({
+      digest: digestOf(Buffer.from(`${i}`)),
+      size: 4,
+    }));
+    const missing = new Map(pieces.map(({ digest, size }) => [digest, size]));
+    const now = performance.now.bind(performance);
+    let aheadMs = 0;
+    t.mock.method(performance, "now", () => {
+      aheadMs += 200;
+      return now() + aheadMs;
+    });
+    const asked = { stingy: 0, other: [] as number[] };
+    const sources = { near: () => [stingy.url, other.url], anchors: () => [] };
+    await new ContentSwarm(sources, new ArrivingBlobs(new SimBlobStore())).run(ref.digest, {
+      ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
+      fetch: async (source, wanted) => {
+        if (source === stingy.url) asked.stingy++;
+        else if (asked.other.push(wanted.size) === 1) return false;
+        for (const digest of wanted.keys()) missing.delete(digest);
+        wanted.clear();
+        return true;
+      },
+    });
+    assert.equal(missing.size, 0);
+    assert.ok(asked.stingy < 8, `${asked.stingy} rounds`);
+    assert.equal(Math.max(...asked.other), 512);
   });
 
   test("every honest source delivers a share", async () => {

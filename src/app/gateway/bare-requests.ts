@@ -66,7 +66,7 @@ interface Parts {
 class BareConnection {
   readonly #socket: Socket;
   readonly #parts: Parts;
-  /** The fields of the last request that was answered. A client nearly always sends the same again. */
+  /** The fields of the last request that was answered, if there is one. A client nearly always sends the same again. */
   #fields: string | undefined;
 
   readonly #listeners = Object.entries({
@@ -101,12 +101,12 @@ class BareConnection {
   }
 
   #answer(url: string, fields: string): boolean {
-    const { server, ready } = this.#parts;
+    const { ready } = this.#parts;
     // Node's server knows how to wait for a client that does not read.
     if (this.#socket.writableLength > 0) return false;
     const wire = ready.wireOf(url);
     if (wire === undefined || (fields !== this.#fields && !this.#areOrdinary(fields))) return false;
-    if (this.#fields === undefined) this.#socket.setTimeout(server.keepAliveTimeout + graceMs);
+    if (this.#fields === undefined) this.#keepAlive();
     this.#fields = fields;
     this.#socket.write(wire);
     return true;
@@ -120,10 +120,17 @@ class BareConnection {
 
   #onTimeout(): void {
     const [socket, { server }] = [this.#socket, this.#parts];
-    if (this.#fields === undefined) this.#leave();
-    else if (socket.writableLength > 0 && socket.timeout !== server.timeout)
-      socket.setTimeout(server.timeout);
-    else socket.destroy();
+    if (this.#fields === undefined) return this.#leave();
+    if (socket.writableLength === 0 || socket.timeout === server.timeout)
+      return void socket.destroy();
+    // A slow client has as much time as in Node's server, until it has taken its answer.
+    socket.setTimeout(server.timeout);
+    socket.write("", () => this.#keepAlive());
+  }
+
+  #keepAlive(): void {
+    const { server, bare } = this.#parts;
+    if (bare.has(this.#socket)) this.#socket.setTimeout(server.keepAliveTimeout + graceMs);
   }
 
   /** Gives the connection to Node's server, with the bytes that were not answered. */

@@ -26,6 +26,7 @@ const entryBytes = 2048;
 const ordinary: ReadonlySet<string> = new Set([
   ...["accept", "accept-encoding", "accept-language", "cache-control"],
   ...["connection", "host", "pragma", "user-agent"],
+  ...["x-forwarded-for", "x-forwarded-proto", "x-real-ip"],
 ]);
 
 function isOrdinary(fields: readonly string[]): boolean {

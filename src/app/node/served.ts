@@ -131,7 +131,7 @@ function neighboursOf({ neighbours, store, fetcher, reader }: Basis & Play): Nei
   const offers = new Offers(store.blobs, {
     ...{ arriving, lists },
     copies: reader === undefined ? copies.writer : copies.reader,
-    // Only neighbours ask a reader. All ask the writers.
+    // Few hosts know a reader, but all know the writers.
     liftsWhenWhole: reader !== undefined,
   });
   return {

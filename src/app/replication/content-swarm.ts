@@ -4,7 +4,7 @@ import { type Digest, Prng } from "../../core/base/index.ts";
 import { type Holder, rarestFirst } from "../../core/broadcast/index.ts";
 import { Avoided, askBytes, type Reach } from "../http/index.ts";
 import type { ArrivingBlobs } from "./arriving-blobs.ts";
-import { hasBit, type Part, type Parted, type Piece, setBit, shareOf } from "./pieces.ts";
+import { hasBit, type Part, type Parted, type Piece, setBit, shareOf, weightOf } from "./pieces.ts";
 
 /** Sources asked for offers in one round. Each round asks others. */
 const askedAtOnce = 4;
@@ -12,6 +12,8 @@ const patienceMs = 2000;
 /** Bytes requested from one source in one round. */
 const roomBytes = 16 * 1024 * 1024;
 const restMs = { first: 100, longest: 3000 };
+/** For so many rounds, a source that failed to deliver is asked only if the others offer little. */
+const doubtedRounds = 4;
 const bitsMax = 65_536;
 /** For how long a source is avoided that did not deliver what it offered, milliseconds. */
 const avoidMs = { firstMs: 500, longestMs: 30_000 };
@@ -43,7 +45,7 @@ export interface Together {
   readonly isOver: () => boolean;
 }
 
-/** A missing piece, by its number in the update. */
+/** A missing piece: its number in the update, and its weight. */
 interface Lacking {
   readonly piece: number;
   readonly size: number;
@@ -77,8 +79,9 @@ export class ContentSwarm {
     let restedMs: number = restMs.first;
     let lastMs = performance.now();
     let before = Number.POSITIVE_INFINITY;
-    const failed = new Set<string>();
-    while (missing.size > 0 && !isOver()) {
+    const share = shareOf(of.pieces);
+    const failedIn = new Map<string, number>();
+    for (let round = 0; missing.size > 0 && !isOver(); round++) {
       const wanted = await this.#wanted(of);
       // What is still missing can be fetched only as a whole.
       if (wanted.length === 0) return;
@@ -90,13 +93,15 @@ export class ContentSwarm {
         restedMs = Math.min(2 * restedMs, restMs.longest);
       }
       before = wanted.length;
-      const holders = await this.#holders(changes, wanted, { share: shareOf(of.pieces), failed });
+      const isDoubted = (source: string): boolean =>
+        round - (failedIn.get(source) ?? Number.NEGATIVE_INFINITY) <= doubtedRounds;
+      const holders = await this.#holders(changes, wanted, { share, isDoubted });
       const plan = rarestFirst(wanted, holders, { random: this.#random, room: roomBytes });
       await Promise.all(
         [...plan].map(async ([source, asked]) => {
           const pieces = asked.map((piece) => of.pieces[piece] as Piece);
-          if (await this.#fetchFrom(source, pieces, of)) failed.delete(source);
-          else failed.add(source);
+          if (await this.#fetchFrom(source, pieces, of)) failedIn.delete(source);
+          else failedIn.set(source, round);
         }),
       );
     }
@@ -107,11 +112,12 @@ export class ContentSwarm {
     const wanted: Lacking[] = [];
     const arrived = new Map<Digest, Parted>();
     const lacking = new Set<Digest>();
-    for (const [piece, { digest, size, part }] of pieces.entries()) {
+    for (const [piece, one] of pieces.entries()) {
+      const { digest, part } = one;
       if (!missing.has(digest)) continue;
       if (part !== undefined) arrived.set(digest, part.blob);
       if (part !== undefined && this.#isHere(part)) continue;
-      wanted.push({ piece, size });
+      wanted.push({ piece, size: weightOf(one) });
       lacking.add(digest);
     }
     for (const [digest, blob] of arrived)
@@ -143,12 +149,15 @@ export class ContentSwarm {
   /**
    * Asks some sources what they offer: mostly neighbours, and one writer, since writers have the content first. Each is
    * asked only for what the ones before did not offer, because pieces that are offered and not fetched are withheld
-   * from others. Those that `failed` to deliver the last time are asked only if no other one offers anything.
+   * from others. Doubted ones are not asked once another one has offered a whole share.
    */
   async #holders(
     changes: Digest,
     wanted: readonly Lacking[],
-    { share, failed }: { readonly share: number; readonly failed: ReadonlySet<string> },
+    {
+      share,
+      isDoubted,
+    }: { readonly share: number; readonly isDoubted: (source: string) => boolean },
   ): Promise<readonly Holder[]> {
     const isGood = (source: string): boolean => !this.#avoided.has(source);
     const near = this.#random.shuffled(this.#sources.near().filter(isGood));
@@ -156,17 +165,17 @@ export class ContentSwarm {
     const asked = [...new Set([...anchors.slice(0, 1), ...near, ...anchors])].slice(0, askedAtOnce);
     const inTurn = this.#random
       .shuffled(asked)
-      .toSorted((a, b) => Number(failed.has(a)) - Number(failed.has(b)));
+      .toSorted((a, b) => Number(isDoubted(a)) - Number(isDoubted(b)));
     let lacking = wanted;
     const holders: Holder[] = [];
-    let hasGoodOffer = false;
+    let hasShare = false;
     for (const source of inTurn) {
-      if (lacking.length === 0 || (hasGoodOffer && failed.has(source))) break;
+      if (lacking.length === 0 || (hasShare && isDoubted(source))) break;
       const bits = await this.#offers(source, changes, lacking);
       const all = bits === undefined ? [] : lacking.filter(({ piece }) => hasBit(bits, piece));
       // A source that offers everything may deliver nothing, so it is asked for no more than an honest one offers.
-      const offered = firstOf(all, share);
-      hasGoodOffer ||= offered.size > 0 && !failed.has(source);
+      const { offered, isFull } = shareAmong(all, share, this.#random);
+      hasShare ||= isFull && !isDoubted(source);
       lacking = lacking.filter(({ piece }) => !offered.has(piece));
       holders.push({ source, has: (piece) => offered.has(piece) });
     }
@@ -194,14 +203,23 @@ export class ContentSwarm {
   }
 }
 
-/** Returns the first pieces, up to the one that reaches so many bytes. */
-function firstOf(pieces: readonly Lacking[], bytes: number): ReadonlySet<number> {
-  const first = new Set<number>();
-  let left = bytes;
-  for (const { piece, size } of pieces) {
-    if (left <= 0) break;
-    first.add(piece);
+/** Chooses a run of pieces from a random place on, up to the one that fills the share. */
+function shareAmong(
+  pieces: readonly Lacking[],
+  share: number,
+  random: Prng,
+): { readonly offered: ReadonlySet<number>; readonly isFull: boolean } {
+  // An offer that the last piece alone makes too large is taken whole, since its source counts it as given.
+  const all = pieces.reduce((sum, { size }) => sum + size, 0);
+  const largest = pieces.reduce((most, { size }) => Math.max(most, size), 0);
+  if (all - largest < share)
+    return { offered: new Set(pieces.map(({ piece }) => piece)), isFull: all >= share };
+  const from = random.below(pieces.length);
+  const offered = new Set<number>();
+  for (let [i, left] = [from, share]; left > 0; i++) {
+    const { piece, size } = pieces[i % pieces.length] as Lacking;
+    offered.add(piece);
     left -= size;
   }
-  return first;
+  return { offered, isFull: true };
 }

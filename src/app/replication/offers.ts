@@ -5,7 +5,7 @@ import type { BlobStore } from "../../io/ports/index.ts";
 import { Limiter, runInSlices } from "../pace/index.ts";
 import type { ArrivingBlobs } from "./arriving-blobs.ts";
 import type { ChangeLists } from "./change-lists.ts";
-import { bytesOf, hasBit, type Piece, piecesOf, setBit, shareOf } from "./pieces.ts";
+import { hasBit, type Piece, piecesOf, setBit, shareOf, weightOf } from "./pieces.ts";
 
 /** Updates whose pieces are remembered: those requested last. */
 const keptMax = 8;
@@ -22,6 +22,8 @@ const bytesPerMs = 1000;
 interface Offered {
   readonly pieces: readonly Piece[];
   readonly ration: Ration;
+  /** Whether this host had all pieces once, and rations none since. */
+  isLifted: boolean;
 }
 
 /** Decides which pieces of an update this host offers to which other hosts. */
@@ -35,9 +37,9 @@ export class Offers {
   readonly #reading = new Limiter(2);
 
   /**
-   * `copies` is the number of hosts to which each piece is offered at first. With `liftsWhenWhole`, that ends once this
-   * host has all of an update: a host whose neighbours have used up their copies of a piece would wait long for it.
-   * `arriving` knows the parts of large blobs.
+   * `copies` is the number of hosts to which each piece is offered at first. With `liftsWhenWhole`, this host offers
+   * an update to anybody once it has all of it: a host whose neighbours have used up their copies of a piece would wait
+   * long for it. `arriving` knows the parts of large blobs.
    */
   constructor(
     blobs: Pick<BlobStore, "size">,
@@ -75,12 +77,15 @@ export class Offers {
     const { pieces, ration } = offered;
     const isHere = ({ digest, size, part }: Piece): boolean =>
       this.#arriving.has(digest, part?.start ?? 0, part?.end ?? size);
-    if (this.#liftsWhenWhole && pieces.every(isHere)) ration.lift();
+    offered.isLifted ||= this.#liftsWhenWhole && pieces.every(isHere);
     const isGiven = (piece: number): boolean =>
       hasBit(wanted, piece) && isHere(pieces[piece] as Piece);
     const bits = new Uint8Array(Math.ceil(pieces.length / 8));
-    for (const piece of ration.offer(asker, isGiven, performance.now()))
-      if (hasBit(wanted, piece)) setBit(bits, piece);
+    // Without the ration, nothing is remembered of an asker. It takes only its share by itself.
+    const given = offered.isLifted
+      ? [...pieces.keys()].filter(isGiven)
+      : ration.offer(asker, isGiven, performance.now());
+    for (const piece of given) if (hasBit(wanted, piece)) setBit(bits, piece);
     return bits;
   }
 
@@ -101,10 +106,10 @@ export class Offers {
     const read = await runInSlices((await this.#lists.read(changes)).read());
     if (!read.ok) return undefined;
     const pieces = piecesOf(read.value);
-    const moreMs = copyMs + bytesOf(pieces) / bytesPerMs;
+    const bytes = pieces.reduce((sum, { size }) => sum + size, 0);
+    const moreMs = copyMs + bytes / bytesPerMs;
     const random = new Prng(randomBytes(4).readUInt32LE());
-    const sizes = pieces.map(({ size }) => size);
     const by = { copies: this.#copies, moreMs, random, bytesAtOnce: shareOf(pieces) };
-    return { pieces, ration: new Ration(sizes, by) };
+    return { pieces, ration: new Ration(pieces.map(weightOf), by), isLifted: false };
   }
 }

@@ -3,6 +3,8 @@ import type { ChangeList } from "../../core/mirror/index.ts";
 
 /** Size of the parts of large blobs that are offered and requested separately, bytes. They consist of whole chunks. */
 const partBytes = 8 * limits.blobChunkBytes;
+/** One offer is this share of an update, in whole parts: at least one, and at most so many. */
+const share = { ofAll: 1 / 4, partsMax: 4 };
 /** If an update had more pieces than this, its large blobs are not split into parts. */
 const piecesMax = 65_536;
 
@@ -51,14 +53,17 @@ export function piecesOf({ changes }: ChangeList): readonly Piece[] {
   return pieces;
 }
 
-/** Returns the bytes of all these pieces. */
-export function bytesOf(pieces: readonly { readonly size: number }[]): number {
-  return pieces.reduce((sum, { size }) => sum + size, 0);
+/** Returns what a piece counts for in an offer, in bytes. Tiny ones take time by their number. */
+export function weightOf({ size }: Piece): number {
+  return Math.max(size, 4096);
 }
 
-/** Returns the bytes of an update that one host offers to another at a time, which gets the rest from others. */
+/** Returns the weight of an update that one host offers to another at a time, which gets the rest from others. */
 export function shareOf(pieces: readonly Piece[]): number {
-  return partBytes * Math.max(1, Math.min(4, Math.floor(bytesOf(pieces) / 4 / partBytes)));
+  const all = pieces.reduce((sum, piece) => sum + weightOf(piece), 0);
+  return (
+    partBytes * Math.max(1, Math.min(share.partsMax, Math.floor((share.ofAll * all) / partBytes)))
+  );
 }
 
 /** Whether the bit of a piece is set. The first piece has the lowest bit of the first byte. */

@@ -4,15 +4,13 @@ import { assert, type Prng } from "../base/index.ts";
 const askersMax = 1024;
 /** Origins whose offers are counted. The one that asked longest ago is forgotten. */
 const originsMax = 64;
-/** Askers to which one piece is ever offered: a byte counts them. */
-const copiesMax = 255;
 
 /**
  * Rations the pieces that a host offers while many others want all of them. It offers each piece to few askers, and
  * different pieces to each. They get the rest from one another, so the host's upload does not grow with their number.
  */
 export class Ration {
-  #copies: number;
+  readonly #copies: number;
   readonly #moreMs: number;
   readonly #sizes: readonly number[];
   readonly #bytesAtOnce: number;
@@ -26,8 +24,8 @@ export class Ration {
   #sinceMs: number | undefined;
 
   /**
-   * Offers each piece, of these `sizes` in bytes, to `copies` askers at first. One more may have it after `moreMs` milliseconds, another
-   * one after twice as long, and so on, since the first ones may not share it.
+   * Offers each piece, of these `sizes` in bytes, to `copies` askers at first. One more may have it after `moreMs`
+   * milliseconds, another one after twice as long, and so on, since the first ones may not share it.
    */
   constructor(
     sizes: readonly number[],
@@ -49,11 +47,6 @@ export class Ration {
     this.#given = new Uint8Array(sizes.length);
   }
 
-  /** From now on, offers each piece to nearly any number of askers, but still in offers of the usual size. */
-  lift(): void {
-    this.#copies = copiesMax;
-  }
-
   /**
    * Returns the pieces offered to `asker`: earlier offers, and new ones for which `isHere` (stored here and wanted)
    * holds.
@@ -67,10 +60,7 @@ export class Ration {
     this.#sinceMs ??= nowMs;
     // Wall clocks go backwards.
     const ageMs = Math.max(0, nowMs - this.#sinceMs);
-    const most = Math.min(
-      copiesMax,
-      this.#copies + Math.floor(Math.log2(1 + ageMs / this.#moreMs)),
-    );
+    const most = Math.min(255, this.#copies + Math.floor(Math.log2(1 + ageMs / this.#moreMs)));
     const count = this.#given.length;
     const there = this.#takenAt(origin);
     let left = this.#bytesAtOnce;
