@@ -91,8 +91,10 @@ describe("requests that are answered on the bare socket", () => {
 
   test("have the date of their second", async (t) => {
     const { client } = await connection();
+    let nowMs = 0;
+    t.mock.method(Date, "now", () => nowMs);
     for (const day of ["Mon, 04 Jan 2027 10:00:00 GMT", "Mon, 04 Jan 2027 10:00:01 GMT"]) {
-      t.mock.method(Date, "now", () => Date.parse(day) + 999);
+      nowMs = Date.parse(day) + 999;
       client.write(hot);
       assert.match(
         String(await once(client, "data")),
