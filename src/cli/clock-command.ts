@@ -30,7 +30,7 @@ export function clockCommand(program: Command): void {
 
 async function clock(options: ClockOptions): Promise<void> {
   const trust = await newestTrust(options);
-  const reading = await readClocks(trust, { isForAll: true });
+  const reading = await readClocks(trust);
   const { agreed, clocks, responses } = reading;
   if (options.report !== undefined)
     await writeFile(options.report, `${JSON.stringify({ responses }, undefined, 2)}\n`);

@@ -1,4 +1,4 @@
-/** A heap is large from so many bytes on. A host looks at its own at an interval. */
+/** A heap is large from so many bytes on, until it has shrunk to half of that. A host looks at its own at an interval. */
 const large = { bytes: 96 * 1024 * 1024, everyMs: 1000 };
 /** A large heap is collected once it has grown by so many percent. On a large machine, V8 waits for up to 300. */
 const growthPercent = 40;
@@ -11,8 +11,9 @@ export function boundHeapGrowth(): void {
   const { getHeapStatistics, setFlagsFromString } = process.getBuiltinModule("node:v8");
   let isBounded = false;
   setInterval(() => {
-    if (isBounded === getHeapStatistics().total_heap_size >= large.bytes) return;
-    isBounded = !isBounded;
+    const isLarge = getHeapStatistics().total_heap_size >= large.bytes / (isBounded ? 2 : 1);
+    if (isLarge === isBounded) return;
+    isBounded = isLarge;
     setFlagsFromString(`--heap-growing-percent=${isBounded ? growthPercent : 0}`);
   }, large.everyMs).unref();
 }

@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { after, before, beforeEach, describe, test } from "node:test";
+import { readAgreed } from "../../src/app/client/clock-reading.ts";
 import {
   ClockFile,
   type MirrorClient,
@@ -26,6 +27,8 @@ import { castOf } from "../support/evidence-cast.ts";
 
 const cast = castOf(4, { isReal: true });
 const yearMs = 365 * 86_400_000;
+/** Stands for the clock of a writer that never answers. Questions to it are not counted. */
+const hangs = -1;
 
 describe("the clocks of four writers", () => {
   const servers: Server[] = [];
@@ -40,8 +43,9 @@ describe("the clocks of four writers", () => {
         const nodeKey = { signer: cast.signer(`w${i} node`) } as LoadedKey;
         const desk = new TimeDesk({ nodeKey });
         const server = createServer(async (request, response) => {
-          asked++;
           const by = ahead[i];
+          if (by === hangs) return;
+          asked++;
           const said = desk.answer(await buffer(request), Date.now() + (by ?? 0));
           if (by === undefined || !said.ok) response.writeHead(503).end();
           else response.end(said.value);
@@ -64,7 +68,7 @@ describe("the clocks of four writers", () => {
   test("one that lies, or is silent, changes nothing", async () => {
     for (const one of [yearMs, -yearMs, undefined]) {
       ahead = [0, one, 0, 0];
-      const { agreed, clocks } = await readClocks(trust, { isForAll: true });
+      const { agreed, clocks } = await readClocks(trust);
       assert.ok(agreed !== undefined && agreed.fromMs <= 0 && agreed.toMs >= 0);
       const wrong = clocks.filter(
         ({ offset }) => offset === undefined || Math.abs(offset.fromMs) > 1e6,
@@ -76,11 +80,20 @@ describe("the clocks of four writers", () => {
     }
   });
 
+  test("a client gets the time although one hangs or lies", async () => {
+    for (const one of [hangs, yearMs, -yearMs]) {
+      ahead = [0, one, 0, 0];
+      const agreed = await readAgreed(trust);
+      assert.ok(agreed !== undefined && agreed.fromMs <= 0 && agreed.toMs >= 0);
+      assert.ok(agreed.toMs - agreed.fromMs < 60_000);
+    }
+  });
+
   test("if two lie, nobody can say what time it is", async () => {
     ahead = [0, yearMs, yearMs, 0];
-    assert.equal((await readClocks(trust, { isForAll: true })).agreed, undefined);
-    ahead = [0, undefined, undefined, 0];
     assert.equal((await readClocks(trust)).agreed, undefined);
+    ahead = [0, undefined, undefined, 0];
+    assert.equal(await readAgreed(trust), undefined);
   });
 
   test("a machine in 1970 gets the right time, and is told", async (t) => {
@@ -100,10 +113,10 @@ describe("the clocks of four writers", () => {
     const real = Date.now.bind(Date);
     let wrongMs = 600_000;
     t.mock.method(Date, "now", () => real() + wrongMs);
-    ahead = [0, 0, 0, 0].map(() => -wrongMs);
+    ahead = [-wrongMs, -wrongMs, -wrongMs, hangs];
     const clock = new WritersClock(trust, {});
     assert.ok(Math.abs((await clock.nowMs()) - real()) < 5000);
-    [wrongMs, ahead, asked] = [0, [0, 0, 0, 0], 0];
+    [wrongMs, ahead, asked] = [0, [0, 0, 0, hangs], 0];
     const all = await Promise.all([clock.nowMs(), clock.nowMs(), clock.nowMs()]);
     assert.ok(all.every((nowMs) => Math.abs(nowMs - real()) < 5000));
     assert.equal(asked, 3, "whoever asks at the same time shares the answers");
@@ -114,6 +127,7 @@ describe("the clocks of four writers", () => {
     const real = Date.now.bind(Date);
     let laterMs = 0;
     t.mock.method(Date, "now", () => real() + laterMs);
+    ahead = [0, 0, 0, hangs];
     const look = async (): Promise<number> => {
       asked = 0;
       const file = new ClockFile(directory, trust.network.group);
@@ -129,7 +143,7 @@ describe("the clocks of four writers", () => {
       assert.equal(await look(), 3);
       ahead = [undefined, undefined, undefined, undefined];
       laterMs = 3_700_000;
-      assert.equal(await look(), 2, "without two of them there is no quorum");
+      assert.equal(await look(), 4);
       assert.equal(await look(), 0, "and nobody is asked again at once");
     } finally {
       await rm(directory, { recursive: true, force: true });
@@ -166,7 +180,7 @@ describe("the clocks of four writers", () => {
 
   test("a clock that is far from the middle one is named", async () => {
     ahead = [0, 2500, 0, 0];
-    const all = deviationsOf((await readClocks(trust, { isForAll: true })).clocks);
+    const all = deviationsOf((await readClocks(trust)).clocks);
     const far = all.filter(({ aheadMs }) => Math.abs(aheadMs) > 1000);
     assert.deepEqual(
       far.map(({ name }) => name),

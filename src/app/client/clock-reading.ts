@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { fromHex, type PublicKey, toBase64 } from "../../core/base/index.ts";
+import { CodedError, fromHex, type PublicKey, toBase64 } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
@@ -10,7 +10,7 @@ import {
   requestTime,
   type TimeInterval,
 } from "../../core/time/index.ts";
-import { askBytes } from "../http/index.ts";
+import { askBytes, askMany, InOrder } from "../http/index.ts";
 
 /** How far a writer's clock is ahead of the one of this machine. */
 export interface HostClock {
@@ -53,22 +53,31 @@ interface Heard {
   readonly reported: ReportedAnswer;
 }
 
+/** Returns `agreed` of a {@link ClockReading} by the first quorum that answers: a writer that hangs delays nobody. */
+export async function readAgreed(trust: Trust): Promise<TimeInterval | undefined> {
+  const { writers, quorum, faults } = trust.network;
+  const { isEnough, answers } = await askMany({
+    choice: new InOrder(writers, { atOnce: writers.length, enough: quorum }),
+    ask: async (writer, { signal }): Promise<TimeInterval> => {
+      const { clock, heard } = await readOne(writer, undefined, { ...trust, deadline: signal });
+      if (heard === undefined) throw new CodedError("NO_SERVER", `${clock.name}: ${clock.problem}`);
+      return heard.truth;
+    },
+  });
+  return isEnough ? agreedInterval([...answers.values()], faults.f) : undefined;
+}
+
 /**
- * Asks the writers for the time, one after the other in random order. Stops once a quorum has answered, or cannot any
- * more, unless `isForAll`. Each question contains a digest of the answer before it.
+ * Asks all writers for the time, one after the other in random order. Each question contains a digest of the answer
+ * before it.
  */
-export async function readClocks(
-  trust: Trust,
-  { isForAll = false }: { readonly isForAll?: boolean } = {},
-): Promise<ClockReading> {
+export async function readClocks(trust: Trust): Promise<ClockReading> {
   const { writers, quorum, faults } = trust.network;
   const clocks: HostClock[] = [];
   const heard: Heard[] = [];
   const deadline = AbortSignal.timeout(Math.max(togetherMs, (writers.length * patienceMs) / 2));
   for (const writer of shuffled(writers)) {
-    const silent = clocks.length - heard.length;
-    const isDecided = heard.length >= quorum || silent > writers.length - quorum;
-    if (deadline.aborted || (isDecided && !isForAll)) break;
+    if (deadline.aborted) break;
     const { clock, ...of } = await readOne(writer, heard.at(-1)?.answer, { ...trust, deadline });
     clocks.push(clock);
     if (of.heard !== undefined) heard.push(of.heard);

@@ -2,7 +2,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { Digest } from "../../core/base/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
-import { readClocks } from "./clock-reading.ts";
+import { readAgreed } from "./clock-reading.ts";
 
 /** A clock that is this wrong counts as right, milliseconds. */
 const toleratedMs = 5000;
@@ -75,7 +75,7 @@ export class WritersClock {
   async #ask(): Promise<number> {
     const known = this.#compared ?? (await this.#remembered());
     if (known !== undefined && isRecent(known) && !wasSet(known)) return Date.now() + known.aheadMs;
-    const { agreed } = await readClocks(this.#trust);
+    const agreed = await readAgreed(this.#trust);
     const isRight =
       agreed !== undefined && agreed.fromMs < toleratedMs && agreed.toMs > -toleratedMs;
     const aheadMs = agreed === undefined || isRight ? 0 : (agreed.fromMs + agreed.toMs) / 2;

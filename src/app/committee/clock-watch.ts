@@ -61,7 +61,7 @@ export class ClockWatch implements Service {
 
   async compare(): Promise<void> {
     const { network, verifier, log, metrics } = this.#of;
-    const { clocks } = await readClocks({ network, verifier }, { isForAll: true });
+    const { clocks } = await readClocks({ network, verifier });
     const all = deviationsOf(clocks);
     for (const { name, aheadMs } of all) metrics.clockAhead.set({ writer: name }, aheadMs / 1000);
     const before = this.note;

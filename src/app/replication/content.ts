@@ -23,7 +23,7 @@ import {
   basesOf,
   checkSize,
   fruitlessMax,
-  giveUp,
+  givingUp,
   isWorthIt,
   needsOf,
   noBases,
@@ -150,7 +150,8 @@ export class ContentFetcher {
     // A malformed list names no blobs. Execution refuses it on every host alike.
     if (changes.ok) {
       const bases = before === undefined ? noBases : basesOf(changes.value, before);
-      const needOf = need === undefined ? undefined : needsOf(changes.value, need);
+      const needOf =
+        need === undefined ? undefined : await runInSlices(needsOf(changes.value, need));
       const of = { hint, bases, needOf, isWanted, update: offered(ref, changes.value) };
       await this.#persist(blobsOf(changes.value), of);
       if (!isWanted()) return undefined;
@@ -174,7 +175,7 @@ export class ContentFetcher {
     const changes = await runInSlices(list.read());
     if (!changes.ok) return list;
     const bases = before === undefined ? noBases : basesOf(changes.value, before);
-    const wantedOf = need === undefined ? isList : needsOf(changes.value, need);
+    const wantedOf = need === undefined ? isList : await runInSlices(needsOf(changes.value, need));
     const needOf = (digest: Digest) => (wantedOf(digest) === "no" ? "no" : "if-there");
     const of = { bases, needOf, isWanted, update: offered(ref, changes.value) };
     await this.#persist(blobsOf(changes.value), of);
@@ -232,7 +233,7 @@ export class ContentFetcher {
     let [backoff, fruitless] = [retryMs.first, 0];
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
-      giveUp(missing, (digest) => needOf(digest) === "no");
+      await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
       await this.#fetchTogether(update, { missing, bases, isWanted });
     }
     while (missing.size > 0 && !this.isStopped && isWanted()) {
@@ -259,7 +260,7 @@ export class ContentFetcher {
       readonly fruitless: number;
     },
   ): Promise<number> {
-    giveUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless));
+    await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless)));
     const before = missing.size;
     const sources = this.#order(hint, fruitless);
     const by = fruitless < fruitlessMax ? bases : noBases;
@@ -267,7 +268,7 @@ export class ContentFetcher {
     if (missing.size < before) return 0;
     // No source has the rest, so blobs that are wanted only if some source has them are given up.
     if (haveAnswered && sources.length >= this.#sources().length)
-      giveUp(missing, (digest) => needOf(digest) !== "yes");
+      await runInSlices(givingUp(missing, (digest) => needOf(digest) !== "yes"));
     return fruitless + 1;
   }
 

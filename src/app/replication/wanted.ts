@@ -1,4 +1,4 @@
-import { type Digest, limits } from "../../core/base/index.ts";
+import { type Digest, limits, type Steps } from "../../core/base/index.ts";
 import type { ChangeList } from "../../core/mirror/index.ts";
 import type { Piece } from "./pieces.ts";
 
@@ -48,8 +48,15 @@ export function checkSize(digest: Digest, present: number, said: number): void {
   throw new WrongSizeError(`blob ${digest} has ${present} bytes, but an update states ${said}`);
 }
 
-export function giveUp(missing: Map<Digest, number>, isIdle: (digest: Digest) => boolean): void {
-  for (const digest of missing.keys()) if (isIdle(digest)) missing.delete(digest);
+/** Removes the blobs that are not worth fetching, in steps: to tell that may take a look into a tree. */
+export function* givingUp(
+  missing: Map<Digest, number>,
+  isIdle: (digest: Digest) => boolean,
+): Steps<void> {
+  for (const digest of missing.keys()) {
+    yield 1;
+    if (isIdle(digest)) missing.delete(digest);
+  }
 }
 
 export function isWorthIt(need: ReturnType<Need>, fruitless: number): boolean {
@@ -57,10 +64,18 @@ export function isWorthIt(need: ReturnType<Need>, fruitless: number): boolean {
 }
 
 /** Returns the need of each blob. If it is at several paths, the strongest need of these counts. */
-export function needsOf(changes: ChangeList, need: Need): (digest: Digest) => ReturnType<Need> {
+export function* needsOf(
+  changes: ChangeList,
+  need: Need,
+): Steps<(digest: Digest) => ReturnType<Need>> {
   const paths = new Map<Digest, string[]>();
-  for (const { path, leaf } of changes.changes)
-    if (leaf?.kind === "file") paths.set(leaf.digest, [...(paths.get(leaf.digest) ?? []), path]);
+  for (const { path, leaf } of changes.changes) {
+    yield 1;
+    if (leaf?.kind !== "file") continue;
+    const known = paths.get(leaf.digest);
+    if (known === undefined) paths.set(leaf.digest, [path]);
+    else known.push(path);
+  }
   return (digest) => {
     const needs = (paths.get(digest) ?? []).map((path) => need(changes.tree, path, digest));
     return needs.includes("yes") ? "yes" : needs.includes("if-there") ? "if-there" : "no";
