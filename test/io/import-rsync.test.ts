@@ -231,6 +231,19 @@ describe("rsync import", () => {
     assert.ok(most > 0 && most < 2_000_000, `${most} bytes were sent again`);
   });
 
+  test("the beginning of a file that is gone after a broken connection is not imported", async () => {
+    await emptied();
+    await put(join(module, "d", "large"), randomBytes(4_000_000));
+    await put(join(module, "d", "stays"), "stays");
+    const staging = join(work, "abandoned");
+    const cut = (sent: number, client: Socket): void => {
+      if (sent > 3_000_000) client.destroy();
+    };
+    await through(cut, (at) => assert.rejects(imported(staging, at), /^SourceError: rsync: /));
+    await rm(join(module, "d", "large"));
+    assert.deepEqual((await imported(staging)).paths, ["d/stays"]);
+  });
+
   test("an address names one directory, not a pattern", async () => {
     await emptied();
     for (const name of ["a1", "a[1]", "b*\\c"]) await put(join(module, name, name), name);
