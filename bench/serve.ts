@@ -125,7 +125,7 @@ export async function benchServe(options: {
     // Each field sends the requests one way further into the host.
     const ours: readonly Server[] = [
       { ...own, name: "smalti, on the bare socket" },
-      { ...own, name: "smalti, in Node's server", field: ["Connection", "keep-alive, te"] },
+      { ...own, name: "smalti, in Node's server", field: ["Connection", "keep-alive, x-other"] },
       { ...own, name: "smalti, in the framework", field: ["X-Unknown", "1"] },
     ];
     const rows: ServeRow[] = [];
