@@ -25,7 +25,7 @@ export function rootOfLeaves(
 
 /** Returns the differences between an absent tree and local leaves, depth first in name order. */
 export function additionsOf(leaves: ReadonlyMap<string, { readonly leaf: Leaf }>): Difference[] {
-  // No name has a character as low as this one.
+  // NUL sorts before every character of a name, so the paths below a directory stay together.
   const rows = [...leaves].map(([path, { leaf }]) => ({
     key: path.replaceAll("/", "\0"),
     path,

@@ -12,7 +12,7 @@ interface Sent {
   readonly digest: Digest;
   /** Names and values in turn. */
   readonly headers: string[];
-  /** Lies in `wire`, if that is there. */
+  /** A view of `wire` once that exists, so that the content is in memory only once. */
   body: Buffer;
   /** Head and body, with the date of one second. */
   wire?: { readonly second: number; readonly bytes: Buffer };

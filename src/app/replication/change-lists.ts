@@ -5,7 +5,7 @@ import type { BlobStore } from "../../io/ports/index.ts";
 
 /** A list that nobody used for so long leaves the cache, milliseconds. */
 const idleMs = 60_000;
-/** When a list takes so much memory, other such lists leave if nobody used them for `idleMs`. */
+/** A new list that takes so much memory evicts other such lists that nobody used for so many milliseconds. */
 const large = { memoryBytes: 16 * 1024 * 1024, idleMs: 3000 };
 
 /**

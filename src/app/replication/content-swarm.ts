@@ -209,7 +209,7 @@ function shareAmong(
   share: number,
   random: Prng,
 ): { readonly offered: ReadonlySet<number>; readonly isFull: boolean } {
-  // An offer that the last piece alone makes too large is taken whole, since its source counts it as given.
+  // An honest offer exceeds the share by one piece at most. It is taken whole, since its source counts it as given.
   const all = pieces.reduce((sum, { size }) => sum + size, 0);
   const largest = pieces.reduce((most, { size }) => Math.max(most, size), 0);
   if (all - largest < share)
