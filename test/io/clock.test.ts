@@ -35,6 +35,8 @@ describe("the clocks of four writers", () => {
   /** How far each writer's clock is ahead; `undefined`: it gives no answer. */
   let ahead: (number | undefined)[] = [];
   let asked = 0;
+  /** A writer answers only when this resolves. */
+  let onQuestion = async (): Promise<void> => undefined;
   let trust: Trust;
 
   before(async () => {
@@ -44,6 +46,7 @@ describe("the clocks of four writers", () => {
         const desk = new TimeDesk({ nodeKey });
         const server = createServer(async (request, response) => {
           const by = ahead[i];
+          await onQuestion();
           if (by === hangs) return;
           asked++;
           const said = desk.answer(await buffer(request), Date.now() + (by ?? 0));
@@ -63,6 +66,16 @@ describe("the clocks of four writers", () => {
   beforeEach(() => {
     ahead = [0, 0, 0, 0];
     asked = 0;
+    onQuestion = async () => undefined;
+  });
+
+  test("a client asks all of them at once", async () => {
+    const waiting: (() => void)[] = [];
+    onQuestion = () =>
+      new Promise((answer) => {
+        if (waiting.push(answer) === 4) for (const one of waiting) one();
+      });
+    assert.ok((await readAgreed(trust)) !== undefined);
   });
 
   test("one that lies, or is silent, changes nothing", async () => {
