@@ -219,16 +219,18 @@ describe("rsync import", () => {
     await through(cut, async (at) => {
       await assert.rejects(imported(staging, at), /^SourceError: rsync: /);
     });
-    let most = 0;
+    let [most, isAnew] = [0, false];
     const measure = (sent: number): void => {
       most = Math.max(most, sent);
     };
     await through(measure, async (at) => {
-      const { directory, paths } = await imported(staging, at);
+      const { directory, paths, notes } = await imported(staging, at);
+      isAnew = notes.some((note) => note.includes("could not continue"));
       assert.deepEqual(paths, ["large"]);
       assert.ok(content.equals(await readFile(join(directory, "large"))));
     });
-    assert.ok(most > 0 && most < 2_000_000, `${most} bytes were sent again`);
+    // Some releases of rsync cannot continue it. The import must say so then.
+    assert.ok(most > 0 && most < 2_000_000 !== isAnew, `${most} bytes were sent again`);
   });
 
   test("the beginning of a file that is gone after a broken connection is not imported", async () => {
@@ -242,6 +244,18 @@ describe("rsync import", () => {
     await through(cut, (at) => assert.rejects(imported(staging, at), /^SourceError: rsync: /));
     await rm(join(module, "d", "large"));
     assert.deepEqual((await imported(staging)).paths, ["d/stays"]);
+  });
+
+  test("a link with the name of rsync's partial directory removes nothing outside the target", async () => {
+    await emptied();
+    const [outside, staging] = [join(work, "outside"), join(work, "linked")];
+    await put(join(outside, "x"), "precious");
+    await put(join(module, "a", "first"), "first");
+    await symlink(outside, join(module, "a", ".rsync-partial"));
+    await imported(staging);
+    await put(join(module, "a", "x"), "new");
+    await imported(staging);
+    assert.equal(await readFile(join(outside, "x"), "utf8"), "precious");
   });
 
   test("an address names one directory, not a pattern", async () => {

@@ -1,12 +1,7 @@
 import { mkdir, rm } from "node:fs/promises";
-import { basename, resolve } from "node:path";
+import { resolve } from "node:path";
 import { run, transferHoursMax } from "./command.ts";
-import {
-  isTemporary,
-  temporaryDirectories,
-  temporaryForm,
-  temporaryIn,
-} from "./rsync-temporary.ts";
+import { isTemporary, temporaryDirectories, temporaryForm } from "./rsync-temporary.ts";
 import { type Progress, SourceError } from "./source.ts";
 
 /** Exit code of rsync for a partial transfer, for example because files are missing. */
@@ -22,11 +17,6 @@ const namedMax = 5;
 const pathsMax = 100_000;
 /** Passes over a source whose files disappear meanwhile. They may only have been replaced. */
 const passesMax = 2;
-/**
- * Where rsync keeps the beginning of a file if a transfer breaks, beside that file. With an absolute path, some releases
- * of rsync fail at that file in every later transfer (Debian's 3.2.7-1+deb12u6).
- */
-const partial = ".rsync-partial";
 
 /**
  * Returns the address of exactly this directory, with a slash at its end. A daemon takes `a[1]` for a pattern, and would
@@ -43,17 +33,22 @@ export async function transfer(url: string, into: string, progress: Progress): P
   const { temporary, others } = await suspectsAt(url);
   tellAll(progress, "temporary files of rsync are left out", temporary);
   await mkdir(into, { recursive: true });
+  // With a relative path, the source could send a link of that name, and rsync would remove files wherever it leads.
+  const partial = `${resolve(into)}.partial`;
   const args = [...polite, ...how, `--partial-dir=${partial}`, "--", url, into];
   // A path in a rule is a pattern. Each rule ends with a zero byte.
   const input = Buffer.from(others.map((path) => `/${escaped(path)}\0`).join(""), "latin1");
-  let vanished = await pass(args, input, progress);
+  let vanished = await pass(args, input, progress).catch(async (error: unknown) => {
+    // Some releases (Debian's 3.2.7-1+deb12u6) cannot continue a file from there, and would fail at it for ever.
+    if (!/failed verification/.test(String(error))) throw error;
+    progress.onNote?.("rsync could not continue an interrupted file, which is fetched again");
+    await rm(partial, { recursive: true, force: true });
+    return pass(args, input, progress);
+  });
   for (let passes = 1; passes < passesMax && vanished.length > 0; passes++)
     vanished = await pass(args, input, progress);
   tellAll(progress, "files disappeared from the source during the import", vanished);
-  // rsync leaves the beginning of a file that is gone from the source. Earlier releases kept those beside the target.
-  const left = [`${resolve(into)}.partial`];
-  for await (const path of temporaryIn(into)) if (basename(path) === partial) left.push(path);
-  for (const path of left) await rm(path, { recursive: true, force: true });
+  await rm(partial, { recursive: true, force: true });
 }
 
 /** Runs a transfer. Returns the paths that disappeared meanwhile. */
