@@ -37,6 +37,8 @@ export const nodeBytesMax: number =
 /** Work of reading or writing a node, in the unit of {@link Steps}. */
 const nodeWork = 3;
 const namesPerStep = 256;
+/** Decoded nodes that {@link DirectoryStore.remembering} keeps: those of a directory with some thousand entries. */
+const rememberedMax = 512;
 
 interface Child {
   readonly root: Digest;
@@ -116,6 +118,9 @@ interface Edit extends Named {
   readonly entry: Entry | undefined;
 }
 
+/** An entry that stays. Its name is hashed only if its bucket is split. */
+type Kept = NamedEntry & Partial<Named>;
+
 /** Reads and edits directories, on top of any store of nodes. */
 export class DirectoryStore {
   readonly #read: NodeSource;
@@ -124,6 +129,18 @@ export class DirectoryStore {
   constructor(read: NodeSource, write: NodeWriter) {
     this.#read = read;
     this.#write = write;
+  }
+
+  /** The same store, for one update: it looks up names and then edits them, and decodes each node only once. */
+  remembering(): DirectoryStore {
+    const known = new Map<Digest, DirectoryNode>();
+    const read: NodeSource = (root) => {
+      const node = known.get(root) ?? load(root, this.#read);
+      if (known.size >= rememberedMax) known.clear();
+      known.set(root, node);
+      return node;
+    };
+    return new DirectoryStore(read, this.#write);
   }
 
   /** The entry with this name, or `undefined`. Throws {@link MissingNodeError}. */
@@ -265,18 +282,16 @@ export class DirectoryStore {
   ): Steps<Child | undefined> {
     const untouched = new Map(entries.map(({ name, entry }) => [name, entry]));
     for (const { name } of edits) untouched.delete(name);
-    const kept = edits.filter((edit) => edit.entry !== undefined);
-    for (const [name, entry] of untouched) kept.push({ name, hash: sha256Text(name), entry });
+    const kept: Kept[] = edits.filter((edit): edit is Edit & Kept => edit.entry !== undefined);
+    for (const [name, entry] of untouched) kept.push({ name, entry });
     return yield* this.#build(kept, depth);
   }
 
-  *#build(edits: readonly Edit[], depth: number): Steps<Child | undefined> {
+  *#build(edits: readonly Kept[], depth: number): Steps<Child | undefined> {
     if (edits.length === 0) return undefined;
     if (edits.length <= bucketEntriesMax) {
       yield nodeWork + edits.length;
-      return this.#bucket(
-        edits.map(({ name, entry }) => ({ name, entry: defined(entry, "a name that stays") })),
-      );
+      return this.#bucket(edits);
     }
     const groups = groupByNibble(edits, depth);
     const children: (Child | null)[] = [];
@@ -326,10 +341,13 @@ export class DirectoryStore {
   }
 }
 
-function groupByNibble<T extends Named>(items: readonly T[], depth: number): Map<number, T[]> {
+function groupByNibble<T extends Named | Kept>(
+  items: readonly T[],
+  depth: number,
+): Map<number, T[]> {
   const groups = new Map<number, T[]>();
   for (const item of items) {
-    const slot = nibble(item.hash, depth);
+    const slot = nibble(item.hash ?? sha256Text(item.name), depth);
     const group = groups.get(slot);
     if (group === undefined) groups.set(slot, [item]);
     else group.push(item);

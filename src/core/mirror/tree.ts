@@ -132,7 +132,7 @@ export function* applyingChanges(
   root: Digest | undefined,
   changes: readonly Change[],
 ): Steps<Applied> {
-  const work = new Application(store);
+  const work = new Application(store.remembering());
   const steps: Step[] = [];
   for (const change of changes) {
     yield stepWork;
