@@ -24,6 +24,8 @@ import {
   stockShape,
 } from "../../src/core/register/index.ts";
 import { encodeReply } from "../../src/core/register/messages.ts";
+import { encodeRecord } from "../../src/core/register/record.ts";
+import { Shelf } from "../../src/core/register/shelf.ts";
 import { isSignedBy, signTogether } from "../../src/core/register/together.ts";
 import { RegisterServers, signer, verifier } from "../support/register-servers.ts";
 
@@ -41,6 +43,25 @@ describe("a register server", () => {
     assert.equal(net.consents(net.propose("bob", "stable", 1, "bob's"), all).length, 4);
     for (const author of all) net.ask(author, { kind: "write", record: net.record(one, votes) });
     assert.equal(net.consents(net.propose("alice", "stable", 2, "two"), all).length, 4);
+  });
+
+  test("a server keeps the last records of a name, in whatever order they come", () => {
+    const net = new RegisterServers();
+    const records = Array.from({ length: 30 }, (_, i) => {
+      const proposal = net.propose("alice", "a", i + 1, `${i}`);
+      const record = net.record(proposal, net.consents(proposal, [1, 2, 3]));
+      for (const author of [1, 2, 3]) net.ask(author, { kind: "write", record });
+      return record;
+    });
+    for (const record of new Prng(1).shuffled(records)) net.ask(0, { kind: "write", record });
+    const last = records.slice(-1 - limits.registerPastMax, -1).toReversed();
+    for (const store of net.stores) {
+      const kept = [...new Shelf(store).past("a")].map((wire) => Buffer.from(wire));
+      assert.deepEqual(
+        kept,
+        last.map((record) => Buffer.from(encodeRecord(record))),
+      );
+    }
   });
 
   test("a server refuses bad signatures, revoked clients, too many bytes and far times", () => {
