@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { Overlay } from "../../src/core/base/index.ts";
+import { KindedMap, Overlay } from "../../src/core/base/index.ts";
 
 const key = fc.tuple(fc.constantFrom("a", "b", "n"), fc.nat(20)).map(([kind, n]) => `${kind}/${n}`);
 const entry = fc.tuple(key, fc.option(fc.nat(9), { nil: undefined }));
@@ -10,12 +10,12 @@ const part = fc.oneof(
   { weight: 5, arbitrary: fc.array(entry, { maxLength: 8 }) },
   {
     weight: 1,
-    arbitrary: fc
-      .array(entry, { maxLength: 8 })
-      .map(
-        (own) =>
-          new Map([...Array.from({ length: 5000 }, (_, i) => [`x/${i}`, 1] as const), ...own]),
-      ),
+    arbitrary: fc.tuple(fc.array(entry, { maxLength: 8 }), fc.boolean()).map(([own, isKinded]) => {
+      const map = isKinded ? new KindedMap<number | undefined>() : new Map();
+      for (let i = 0; i < 5000; i++) map.set(`x/${i}`, 1);
+      for (const [name, value] of own) map.set(name, value);
+      return map as Map<string, number | undefined>;
+    }),
   },
 );
 

@@ -5,8 +5,11 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import fc from "fast-check";
 import { open } from "lmdb";
+import type { Digest } from "../../src/core/base/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";
+import { BlobIndex } from "../../src/io/storage/blob-index.ts";
 import { type LmdbStateStore, openStateStore } from "../../src/io/storage/index.ts";
+import { WritingThread } from "../../src/io/storage/state-thread.ts";
 
 const isDamaged = (error: unknown): boolean =>
   error instanceof StorageError &&
@@ -180,6 +183,36 @@ describe("state store", () => {
       }),
       { numRuns: 25 },
     );
+  });
+
+  test("the thread takes over a run of middling commits, but no single one", async (t) => {
+    await store.flushed();
+    t.mock.timers.enable({ apis: ["setTimeout"] });
+    const inThread = t.mock.method(WritingThread.prototype, "write");
+    const taken: number[] = [];
+    for (const [round, length] of [600, 600, 600, 600, 10, 600].entries()) {
+      const value = Uint8Array.of(round);
+      store.write(Array.from({ length }, (_, index) => [`t/${index}`, value]));
+      t.mock.timers.tick(1000);
+      await store.flushed();
+      assert.equal(store.get("t/9")?.[0], round);
+      taken.push(inThread.mock.callCount());
+    }
+    assert.deepEqual(taken, [0, 0, 1, 2, 2, 2]);
+  });
+
+  test("the index of blobs knows the newest places, however many there are", () => {
+    const index = new BlobIndex(store);
+    const digestOf = (n: number) => n.toString(16).padStart(64, "0") as Digest;
+    const all = (size: number) =>
+      Array.from({ length: 70_000 }, (_, n) => [digestOf(n), { kind: "large", size }] as const);
+    for (const size of [1, 2]) {
+      index.set(all(size));
+      assert.deepEqual(
+        [0, 69_999].map((n) => index.get(digestOf(n))?.size),
+        [size, size],
+      );
+    }
   });
 
   test("what the thread has written is read at once", async () => {

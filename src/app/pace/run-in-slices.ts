@@ -1,8 +1,8 @@
 import { setImmediate } from "node:timers/promises";
 import type { Steps } from "../../core/base/index.ts";
 
-/** Work in one time slice, in the units of {@link Steps}: about ten milliseconds. */
-const workAtOnce = 1024;
+/** Work in one time slice, in the units of {@link Steps}: about five milliseconds. */
+const workAtOnce = 512;
 
 /** Runs long work in time slices, so that the event loop does other work in between. */
 export async function runInSlices<T>(steps: Steps<T>): Promise<T> {

@@ -30,7 +30,7 @@ export { flagDays } from "./flag-days.ts";
 export { limits } from "./limits.ts";
 export type { LinkName } from "./link.ts";
 export { MonotonicClock } from "./monotonic-clock.ts";
-export { Overlay } from "./overlay.ts";
+export { KindedMap, Overlay } from "./overlay.ts";
 export { Prng } from "./prng.ts";
 export { isRegisterName } from "./register-name.ts";
 export { type Fault, fail, ok, type Result } from "./result.ts";

@@ -73,8 +73,6 @@ class Layer<V> {
   readonly entries: Map<string, V>;
   /** Whether a caller handed the map over. Then it never changes. */
   readonly isGiven: boolean;
-  /** Keys of such a map by their first character, which is the key space of the entry: those that were asked for. */
-  readonly #byKind = new Map<string, readonly string[]>();
 
   constructor(entries: Map<string, V>, isGiven: boolean) {
     this.entries = entries;
@@ -96,17 +94,34 @@ class Layer<V> {
   }
 
   #keys(start: string, end: string): Iterable<string> {
-    // An own map is small, and an index of it would have to follow its changes.
-    if (!this.isGiven || start.slice(0, 1) !== end.slice(0, 1)) return this.entries.keys();
     const kind = start.slice(0, 1);
-    const keys = this.#byKind.get(kind) ?? keysOfKind(this.entries, kind);
-    this.#byKind.set(kind, keys);
-    return keys;
+    const isOneKind = kind !== "" && kind === end.slice(0, 1);
+    const { entries } = this;
+    return isOneKind && entries instanceof KindedMap ? entries.keysOf(kind) : entries.keys();
   }
 }
 
-function keysOfKind(entries: ReadonlyMap<string, unknown>, kind: string): readonly string[] {
-  const keys: string[] = [];
-  for (const key of entries.keys()) if (key[0] === kind) keys.push(key);
-  return keys;
+/**
+ * A map that sorts its keys by their first character, which is the key space of an entry, while it is filled. To do that
+ * for the first range of a large batch would stop the host for a tenth of a second. It must start empty, and no key
+ * may be deleted.
+ */
+export class KindedMap<V> extends Map<string, V> {
+  readonly #byKind = new Map<string, string[]>();
+
+  override set(key: string, value: V): this {
+    const { size } = this;
+    super.set(key, value);
+    if (this.size === size) return this;
+    const kind = key.slice(0, 1);
+    const keys = this.#byKind.get(kind);
+    if (keys === undefined) this.#byKind.set(kind, [key]);
+    else keys.push(key);
+    return this;
+  }
+
+  /** The keys that begin with this character. */
+  keysOf(kind: string): readonly string[] {
+    return this.#byKind.get(kind) ?? [];
+  }
 }

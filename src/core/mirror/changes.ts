@@ -104,7 +104,9 @@ assert(
   "the longest list has room for the most changes",
 );
 
-const changesPerStep = 256;
+const changesPerStep = 64;
+/** Work of reading a change, in the unit of {@link Steps}. */
+const readWork = 2;
 /** Bound for the encoded items of one change, which has eleven at most. */
 const itemsPerChange = 32;
 
@@ -128,7 +130,7 @@ export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> 
     if (hasOtherSize(change.value, sizes))
       return fail("WRONG_SIZE", "the list gives one content two sizes");
     changes.push(change.value);
-    if (i % changesPerStep === 0) yield changesPerStep;
+    if (i % changesPerStep === 0) yield readWork * changesPerStep;
   }
   assert(changes.length > 0, "a change list changes something");
   const end = pieces.end();

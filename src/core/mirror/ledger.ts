@@ -1,4 +1,4 @@
-import { type Author, assert, type Digest, fromHex, Height } from "../base/index.ts";
+import { type Author, assert, type Digest, fromHex, Height, KindedMap } from "../base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../committee/index.ts";
 import { append, rootOf } from "../crypto/index.ts";
 import type { AboutHost } from "./about-hosts.ts";
@@ -39,7 +39,7 @@ export function withLeaf(
 
 /** Collects the effects of one batch: the new state, writes to the store, and events. Either all take place or none. */
 export class Ledger {
-  readonly writes: Map<string, Uint8Array | undefined> = new Map();
+  readonly writes: Map<string, Uint8Array | undefined> = new KindedMap();
   readonly events: MirrorEvent[] = [];
   readonly #view: MirrorView;
   readonly #configuration: Digest | undefined;

@@ -17,8 +17,8 @@ import {
 } from "../mirror/index.ts";
 import type { HostEffect } from "./effects.ts";
 
-/** Work in one time slice, in the units of {@link Steps}: about twenty milliseconds. */
-const defaultWorkAtOnce = 2048;
+/** Work in one time slice, in the units of {@link Steps}: about ten milliseconds. */
+const defaultWorkAtOnce = 1024;
 
 /** Batches, and their bytes, that wait in memory for a change list. Further ones stay in the log and are read back. */
 const waitingMax = { batches: 256, bytes: 32 * 1024 * 1024 };

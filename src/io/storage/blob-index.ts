@@ -5,6 +5,11 @@ import { decodePlace, encodePlace, type Place } from "./blob-places.ts";
 
 /** Cached places, about 10 MB. */
 const placesKept = 65_536;
+/**
+ * Places that do not fit before the cache starts anew. A host goes through the blobs of an update several times, and would
+ * find none of a larger update if each new place drove out an old one.
+ */
+const leftOutMax = 4 * placesKept;
 const pageEntries = 2000;
 
 const keyOf = (digest: Digest): string => `b/${digest}`;
@@ -14,6 +19,7 @@ export class BlobIndex {
   readonly #state: StateStore;
   /** Cache of recently used places, since the state store is slower. */
   readonly #places = new Map<Digest, Place>();
+  #leftOut = 0;
 
   constructor(state: StateStore) {
     this.#state = state;
@@ -36,7 +42,11 @@ export class BlobIndex {
   }
 
   #remember(digest: Digest, place: Place): void {
-    if (this.#places.size >= placesKept) this.#places.clear();
+    if (this.#places.size >= placesKept && !this.#places.has(digest)) {
+      if (++this.#leftOut < leftOutMax) return;
+      this.#leftOut = 0;
+      this.#places.clear();
+    }
     this.#places.set(digest, place);
   }
 

@@ -36,6 +36,8 @@ export async function openStateStore(directory: string): Promise<LmdbStateStore>
 
 /** Most entries that the main thread writes in one transaction (about 15 ms). A separate thread writes larger ones. */
 const inlineMax = 4096;
+/** It also writes a run of commits of so many `entries`, after the `first` ones: for fewer it is not worth starting. */
+const run = { entries: 512, first: 2 };
 /** Time until waiting entries are committed, milliseconds. */
 const waitingMs = 1000;
 
@@ -55,6 +57,8 @@ export class LmdbStateStore implements StateStore {
   #thread: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #failure: StorageError | undefined;
+  /** Commits in a row that had more than `run.entries`. */
+  #inRun = 0;
 
   constructor(directory: string, database: StateDatabase) {
     this.#directory = directory;
@@ -85,18 +89,19 @@ export class LmdbStateStore implements StateStore {
   /** Commits outside of a call. The next write throws a failure. */
   #commitLater(): void {
     try {
-      this.#commit();
+      this.#commit(this.#inRun < run.first ? inlineMax : run.entries);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
     }
   }
 
   /** Commits all waiting entries in one transaction, unless a thread is committing. Then it follows afterwards. */
-  #commit(): void {
+  #commit(hereMax = inlineMax): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     if (this.#thread !== undefined || this.#waiting.size === 0) return;
-    if (this.#waiting.size > inlineMax) this.#commitInThread();
+    this.#inRun = this.#waiting.size > run.entries ? this.#inRun + 1 : 0;
+    if (this.#waiting.size > hereMax) this.#commitInThread();
     else this.#commitInline();
   }
 
