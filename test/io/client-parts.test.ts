@@ -245,7 +245,7 @@ describe("the scan cache", () => {
   });
 
   test("large files are hashed correctly by threads, and errors are reported", async () => {
-    const bytes = Buffer.alloc(20 * 1024 * 1024, "large ");
+    const bytes = Buffer.alloc(20 * 1024 * 1024 + 300_000, "a large file ");
     for (const name of ["a", "b", "c"]) await writeFile(join(directory, name), bytes);
     await writeFile(join(directory, "d"), bytes.subarray(0, 600_000));
     const local = await scanDirectory(directory);
@@ -263,7 +263,10 @@ describe("the scan cache", () => {
       assert.deepEqual(leaf, { kind: "file", digest: sha256(content), ...of }, path);
     }
     const pool = new HashPool();
-    await assert.rejects(pool.hash(join(directory, "absent"), bytes.length), /ENOENT/);
+    // The first one is hashed in the main thread, the second in another.
+    const absent = () =>
+      assert.rejects(pool.hash(join(directory, "absent"), bytes.length), /ENOENT/);
+    await Promise.all([absent(), absent()]);
     await pool.close();
   });
 

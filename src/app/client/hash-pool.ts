@@ -1,16 +1,27 @@
 import { availableParallelism } from "node:os";
 import type { Tinypool } from "tinypool";
-import { type HashedFile, hashFile } from "./hash-file.ts";
+import { type HashedFile, hashFile, hashFileOnTwoCores } from "./hash-file.ts";
 
 /** Smaller files are hashed before a thread would have started. */
 const worthThreadsBytes = 16 * 1024 * 1024;
 
-/** Hashes files in up to one thread a core. The first large file starts the pool. */
+/** Hashes large files: one in the main thread, and others that come meanwhile in up to one thread a core. */
 export class HashPool {
   #pool: Promise<Tinypool> | undefined;
+  #isBusy = false;
 
   hash(file: string, bytes: number): Promise<HashedFile> {
-    return bytes < worthThreadsBytes ? hashFile(file) : this.#inThread(file);
+    if (bytes < worthThreadsBytes) return hashFile(file);
+    return this.#isBusy ? this.#inThread(file) : this.#here(file);
+  }
+
+  async #here(file: string): Promise<HashedFile> {
+    this.#isBusy = true;
+    try {
+      return await (this.#pool === undefined ? hashFileOnTwoCores(file) : hashFile(file));
+    } finally {
+      this.#isBusy = false;
+    }
   }
 
   async #inThread(file: string): Promise<HashedFile> {

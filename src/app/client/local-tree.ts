@@ -61,7 +61,9 @@ export async function scanDirectory(
   const work = async (): Promise<void> => {
     for (let path = paths[next++]; path !== undefined; path = paths[next++]) {
       const file = `${root}/${path}`;
-      const leaf = await leafOf(file, { cache, path, pool });
+      const found = leafOf(file, { cache, path, pool });
+      // Most files need no wait, and a promise would take as long as looking at them.
+      const leaf = found instanceof Promise ? await found : found;
       if ("omitted" in leaf) omit(path, leaf.omitted);
       else leaves.set(path, { leaf, file });
       onFile?.(++done, paths.length);
@@ -79,7 +81,7 @@ export async function scanDirectory(
   } finally {
     await pool.close();
   }
-  return new Map([...leaves].sort(([a], [b]) => compareText(a, b)));
+  return new Map([...leaves].sort((a, b) => compareText(a[0], b[0])));
 }
 
 /** Returns the leaf of one file, as {@link scanDirectory} would. Throws LocalTreeError. */
@@ -98,11 +100,15 @@ interface Omitted {
   readonly omitted: string;
 }
 
-async function leafOf(file: string, known: Known): Promise<Leaf | Omitted> {
-  try {
-    return await lookAt(file, known);
-  } catch (error) {
+function leafOf(file: string, known: Known): Promise<Leaf> | Leaf | Omitted {
+  const fail = (error: unknown): never => {
     throw localFault(file, error);
+  };
+  try {
+    const found = lookAt(file, known);
+    return found instanceof Promise ? found.catch(fail) : found;
+  } catch (error) {
+    return fail(error);
   }
 }
 

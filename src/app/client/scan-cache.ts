@@ -94,15 +94,17 @@ export class ScanCache {
   ): readonly Difference[] | undefined {
     if (root === undefined || root !== this.#root) return undefined;
     const { rows } = this.#known;
-    // An unchanged file keeps its row object.
     const found: Difference[] = [];
-    for (const path of new Set([...rows.keys(), ...local.keys()])) {
-      const [row, after] = [rows.get(path), local.get(path)?.leaf];
-      if (row !== undefined && row === this.#seen.get(path)) continue;
-      const before = row && leafIn(row);
+    const compare = (path: string, row: Row | undefined): void => {
+      const [before, after] = [row && leafIn(row), local.get(path)?.leaf];
       const isSame = before !== undefined && after !== undefined && sameLeaf(before, after);
       if (!isSame) found.push({ path, before, after });
-    }
+    };
+    // An unchanged file keeps its row object.
+    rows.forEach((row, path) => {
+      if (row !== this.#seen.get(path)) compare(path, row);
+    });
+    for (const path of local.keys()) if (!rows.has(path)) compare(path, undefined);
     return found.sort((a, b) => compareText(a.path, b.path));
   }
 
