@@ -1,5 +1,5 @@
 import { Command, CommanderError } from "commander";
-// Not through the room's index.ts, which would load all of the room: `smalti --help` needs none of it.
+// Not through the room's index.ts: see main.ts.
 import { version } from "../app/config/version.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { addOverview } from "./overview.ts";
