@@ -1,6 +1,7 @@
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type HostProcess, type Net, startNet } from "../test/support/net.ts";
+import { median } from "./median.ts";
 
 /** Waiting time of a publisher and a client while one of four writers is healthy, hangs, or is dead. */
 export interface FailingRow {
@@ -17,10 +18,6 @@ async function seconds(work: () => Promise<unknown>): Promise<number> {
   const at = performance.now();
   await work();
   return (performance.now() - at) / 1000;
-}
-
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
 }
 
 /** Measures each command `times` times per case, in one network. */

@@ -2,9 +2,11 @@ import { parseArgs } from "node:util";
 import { algorithms } from "../src/app/genesis/index.ts";
 import { note, sayJson, sayTable } from "../src/cli/output.ts";
 import { benchBroadcast, benchSoak } from "./broadcast.ts";
+import { benchCommand } from "./command.ts";
 import { benchConsensus } from "./consensus.ts";
 import { benchArrivals, benchBoundaries } from "./epochs.ts";
 import { benchFailing } from "./failing.ts";
+import { benchFloor } from "./floor.ts";
 import { benchFollowers, benchGrowth, benchLarge } from "./hosts.ts";
 import { benchLight } from "./light.ts";
 import { benchMirror } from "./mirror.ts";
@@ -32,6 +34,8 @@ const { values, positionals } = parseArgs({
     consensus: { type: "string" },
   },
 });
+// Node 20 reads all these certificates at each start, which takes twice as long as the start itself. Nothing here needs them.
+delete process.env["NODE_EXTRA_CA_CERTS"];
 const isSmall = values.small;
 const MiB = 2 ** 20;
 
@@ -50,6 +54,8 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
         ? { files: 200, large: 2, largeBytes: MiB }
         : { files: 10_000, large: 8, largeBytes: 128 * MiB },
     ),
+  floor: () => (isSmall ? benchFloor(2, MiB) : benchFloor(8, 128 * MiB)),
+  command: () => benchCommand(isSmall ? 1 : 41),
   uplink: () =>
     benchUplink({
       files: isSmall ? 3 : 16,
@@ -91,6 +97,8 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
 const usual = [
   "broadcast",
   "mirror",
+  "floor",
+  "command",
   "uplink",
   "serve",
   "light",

@@ -9,6 +9,7 @@ import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { type Net, startNet, until } from "../test/support/net.ts";
+import { median } from "./median.ts";
 import { has, RsyncMirrors } from "./rsync.ts";
 
 /**
@@ -96,10 +97,6 @@ class Race {
       workHash: createHash("sha256").update(digests).digest("hex").slice(0, 16),
     };
   }
-}
-
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
 }
 
 /** Runs a short task three times, and returns the medians. */

@@ -4,6 +4,7 @@ import { loadGenesis } from "../src/app/config/index.ts";
 import { newKey } from "../src/io/files/index.ts";
 import { put } from "../test/support/ecosystem.ts";
 import { type Net, startNet } from "../test/support/net.ts";
+import { median } from "./median.ts";
 
 /** What it costs that the writers sign files with a key that they hold together. */
 export interface SigningRow {
@@ -14,9 +15,6 @@ export interface SigningRow {
   /** As a multiple of the same without signatures. */
   readonly ratio: number;
 }
-
-const median = (values: readonly number[]): number =>
-  values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
 
 async function secondsOf(work: () => Promise<unknown>): Promise<number> {
   const at = performance.now();

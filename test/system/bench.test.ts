@@ -17,6 +17,8 @@ const slow = [
   "growth",
   "broadcast",
   "mirror",
+  "floor",
+  "command",
   "uplink",
   "boundaries",
   "light",

@@ -1,0 +1,4 @@
+/** The middle value, or the larger one of two; NaN without values. */
+export function median(values: readonly number[]): number {
+  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
+}
