@@ -73,9 +73,9 @@ export class SimBlobStore implements BlobStore {
   async readPart(
     { digest, by = "" }: Pick<PartialBlob, "digest" | "by">,
     start: number,
-    end: number,
+    room: Uint8Array,
   ): Promise<Uint8Array | undefined> {
-    return this.#partial.get(`${digest}.${by}`)?.subarray(start, end);
+    return this.#partial.get(`${digest}.${by}`)?.subarray(start, start + room.length);
   }
 
   async read(digest: Digest): Promise<Uint8Array> {

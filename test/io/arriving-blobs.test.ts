@@ -57,7 +57,8 @@ describe("a large blob fetched in parts", () => {
       assert.equal(await arriving.finish(part.blob), false);
       assert.equal(await arriving.bring(source, part, by), end - start);
       const read: Uint8Array[] = [];
-      for await (const piece of arriving.read(digest, start, end) ?? []) read.push(piece);
+      const pieces = arriving.read(digest, start, end)?.(Buffer.alloc(2 ** 18)) ?? [];
+      for await (const piece of pieces) read.push(Buffer.from(piece));
       assert.ok(Buffer.concat(read).equals(content.subarray(start, end)), `part ${i}`);
       assert.equal(await arriving.bring(source, part, by), 0, "the part is stored already");
     }

@@ -41,7 +41,7 @@ test("an update submitted while the epoch ends is refused, not reported as order
       return digest === content ? 7 : bytes.length;
     },
   } as unknown as BlobStore;
-  const parts = { network, blobs, writer, lists: new ChangeLists(blobs) };
+  const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
   const desk = new Desk(verifier, () => parts);
   const opened = await desk.open(update.wire);
   assert.ok(opened.ok && opened.value.state === "open");

@@ -80,7 +80,16 @@ describe("large files that changed in part", () => {
       t.diagnostic(`${name}: ${bytes.join(", ")} bytes fetched`);
       for (const sum of bytes) assert.ok(sum < fetchedMax, `${name}: a host fetched ${sum} bytes`);
     }
-    const recipe = `${sha256(await readFile(file()))}.recipe`;
+    const digest = sha256(await readFile(file()));
+    for (const { http } of hosts) {
+      const { splice } = (await (
+        await fetch(`${http}/.smalti/v1/blobs/${digest}/sums`)
+      ).json()) as {
+        splice?: { prefix: number };
+      };
+      assert.equal(splice?.prefix, 26 * 2 ** 18, "it says where the versions differ");
+    }
+    const recipe = `${digest}.recipe`;
     for (const { host } of hosts)
       assert.ok(
         (await readdir(join(host.home, "data", "blobs", "large"))).includes(recipe),

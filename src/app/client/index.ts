@@ -43,7 +43,7 @@ export { LocalTreeError } from "./local-error.ts";
 export { type LocalLeaf, scanDirectory, scanFile } from "./local-tree.ts";
 export { AbsentError, MirrorClient } from "./mirror-client.ts";
 export type { Witnessed } from "./observed.ts";
-export { askSums, overlapOf, type ReadLocal } from "./overlap.ts";
+export { askSums, overlapOf, type ReadLocal, statedOverlap } from "./overlap.ts";
 export {
   directoriesAbove,
   isLikeLocal,

@@ -1,6 +1,6 @@
 import { crc32 } from "node:zlib";
 import { type Digest, fromBase64 } from "../../core/base/index.ts";
-import { type Ask, askFields, type Fields, isNatural } from "../http/index.ts";
+import { type Ask, askFields, type Fields, isNatural, rowsOf } from "../http/index.ts";
 
 /**
  * Checksums (CRC-32) of the chunks of a blob, as a server claims them. They are a hint where to look for equal bytes,
@@ -11,6 +11,8 @@ export interface BlobSums {
   readonly size: number;
   readonly chunkBytes: number;
   readonly sums: readonly number[];
+  /** An earlier blob, and what the server found the two to share. */
+  readonly splice?: (Overlap & { readonly digest: string }) | undefined;
 }
 
 /** Number of leading and trailing bytes that two blobs share. */
@@ -37,14 +39,30 @@ export async function askSums(
   return sumsOf(await askFields(`${server}/.smalti/v1/blobs/${digest}/sums`, options));
 }
 
-function sumsOf({ size, chunkBytes, sums }: Fields): BlobSums | undefined {
+function sumsOf({ size, chunkBytes, sums, splice }: Fields): BlobSums | undefined {
   if (!isNatural(size) || !isNatural(chunkBytes) || typeof sums !== "string") return undefined;
   if (chunkBytes < chunkBounds.least || chunkBytes > chunkBounds.most) return undefined;
   const bytes = fromBase64(sums);
   if (bytes?.length !== 4 * Math.ceil(size / chunkBytes)) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const list = Array.from({ length: bytes.length / 4 }, (_, i) => view.getUint32(4 * i));
-  return { size, chunkBytes, sums: list };
+  return { size, chunkBytes, sums: list, splice: spliceIn(splice) };
+}
+
+function spliceIn(said: unknown): BlobSums["splice"] {
+  const { digest, prefix, suffix } = rowsOf([said], 1)[0] ?? {};
+  const isWhole = typeof digest === "string" && isNatural(prefix) && isNatural(suffix);
+  return isWhole ? { digest, prefix, suffix } : undefined;
+}
+
+/** Returns what the server says that its blob shares with a local one, if it names that one and the numbers fit both. */
+export function statedOverlap(
+  { size, splice }: BlobSums,
+  local: { readonly digest: Digest; readonly size: number },
+): Overlap | undefined {
+  if (splice?.digest !== local.digest) return undefined;
+  const { prefix, suffix } = splice;
+  return prefix + suffix <= Math.min(size, local.size) ? { prefix, suffix } : undefined;
 }
 
 /** Bytes to read at a time, but at least one chunk. */

@@ -32,9 +32,10 @@ export function blobRoutes(server: FastifyInstance, now: () => GatewayHost): voi
     if (found === undefined || size === undefined)
       return refuseCode(reply, "NOT_FOUND", "no such large blob here");
     const { chunkBytes, sums } = found;
+    const splice = isDigest(digest) ? now().blobs.spliceOf?.(digest) : undefined;
     return reply
       .header("cache-control", "no-store")
-      .send({ size, chunkBytes, sums: toBase64(sums) });
+      .send({ size, chunkBytes, sums: toBase64(sums), splice });
   });
   server.get("/.smalti/v1/blobs/:digest/chunks", async (request, reply) => {
     const { digest } = request.params as { digest: string };
@@ -76,7 +77,8 @@ async function chunksOf(
   digest: Digest,
 ): Promise<Uint8Array | undefined> {
   const size = host.blobs.size(digest);
-  if (size === undefined) return host.neighbours.chunksOf(digest);
+  const known = host.neighbours.chunksOf(digest);
+  if (size === undefined || known !== undefined) return known;
   return size > limits.blobChunkBytes ? lists.of(host.blobs, { digest, size }) : undefined;
 }
 

@@ -167,7 +167,7 @@ export interface GatewayHost extends TreeHost {
   readonly neighbours: {
     /** Whether the follower with this name has a place, or gets one now. `origin` is where its requests come from. */
     takes(name: string, origin: string): boolean;
-    /** Returns the SHA-256 of each chunk of a blob that is still arriving. */
+    /** Returns the SHA-256 of each chunk of a blob that is still arriving, or of a stored one if they are at hand. */
     chunksOf(digest: Digest): Uint8Array | undefined;
     report(): NeighbourReport;
   };

@@ -1,8 +1,8 @@
-import type { OutgoingHttpHeaders } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import rangeParser from "range-parser";
-import { CodedError, type Digest, limits } from "../../core/base/index.ts";
+import { type Digest, limits } from "../../core/base/index.ts";
 import { enterFlow, refuseFlow } from "./large-answers.ts";
+import { type Piece, sendLent } from "./lent-answers.ts";
 import { type Flow, outflow } from "./outflow.ts";
 import { refuse } from "./refuse.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
@@ -82,8 +82,6 @@ export async function sendBlob(
   }
 }
 
-type Piece = IteratorResult<Uint8Array>;
-
 async function sendLarge(
   exchange: TreeExchange & { readonly host: TreeHost },
   piecesOf: (flow: Flow) => AsyncGenerator<Uint8Array>,
@@ -124,44 +122,6 @@ function refuseMissing(
     "BLOB_MISSING",
     "the content is being fetched from a neighbour; try again, or another mirror",
   );
-}
-
-/**
- * Sends lent pieces and reads the next one while the kernel takes the current one. Throws if the first piece cannot be
- * read. A later error cuts the connection, so that the client does not take a part for the whole.
- */
-async function sendLent(
-  reply: FastifyReply,
-  { next, leave }: { readonly next: () => Promise<Piece>; readonly leave: () => Promise<unknown> },
-  flow: Flow,
-): Promise<FastifyReply> {
-  const first = await next();
-  reply.hijack();
-  const { raw } = reply;
-  const taken = (piece: Uint8Array): Promise<void> =>
-    new Promise((resolve, reject) => {
-      const gone = (): void => reject(new CodedError("GONE", "the client closed the connection"));
-      raw.once("close", gone);
-      raw.write(piece, (error) => {
-        raw.off("close", gone);
-        if (error) reject(error);
-        else resolve();
-      });
-    });
-  try {
-    raw.writeHead(reply.statusCode, reply.getHeaders() as OutgoingHttpHeaders);
-    for (let piece = first; piece.done !== true; flow.moved()) {
-      const sent = taken(piece.value);
-      if (flow.isAhead) [, piece] = await Promise.all([sent, next()]);
-      else piece = await sent.then(next);
-    }
-    raw.end();
-  } catch {
-    raw.destroy();
-  } finally {
-    await leave();
-  }
-  return reply;
 }
 
 function refuseContent(

@@ -8,6 +8,7 @@ import {
   FileIndex,
   Follow,
   Heads,
+  LargeIntake,
   MessageFeed,
   Signal,
   SourceKeys,
@@ -26,6 +27,7 @@ export interface Here {
   /** Wakes whoever waits for news of any kind. It closes when the host leaves the epoch. */
   readonly news: Signal;
   readonly fetcher: ContentFetcher;
+  readonly intake: LargeIntake;
   readonly errands: Errands;
   readonly content: Content;
   readonly files: FileIndex;
@@ -79,8 +81,9 @@ export function openHere(
     return key === undefined || !archive.isConvicted(key);
   };
   const anchors = (): readonly string[] => of.sources.filter(isTrusted);
+  const intake = new LargeIntake(store.blobs, () => neighbours.places.taken > 0);
   const fetcher = new ContentFetcher({
-    ...{ blobs: store.blobs, sources: anchors, log },
+    ...{ blobs: store.blobs, intake, sources: anchors, log },
     onBytes: (peer, bytes) => metrics.syncBytes.inc({ peer: metrics.sources.of(peer) }, bytes),
     together: near && {
       ...{ anchors, reach: near.reach },
@@ -114,7 +117,7 @@ export function openHere(
   };
   return {
     ...{ network, store, archive, news, fetcher, errands, content, files, heads, feed, follow },
-    ...{ tickets, log, metrics, isTrusted, end },
+    ...{ intake, tickets, log, metrics, isTrusted, end },
   };
 }
 

@@ -72,9 +72,15 @@ class Host {
     this.#base = base;
     this.#around = around;
     this.#desk = new Desk(base.verifier, () => {
-      const { network, store, fetcher, writer } = this.#now;
+      const { network, store, fetcher, intake, writer } = this.#now;
       const { lists } = fetcher;
-      return { network, blobs: store.blobs, lists, writer: defined(writer, "a writer has a desk") };
+      return {
+        network,
+        blobs: store.blobs,
+        intake,
+        lists,
+        writer: defined(writer, "a writer has a desk"),
+      };
     });
     this.failed = new Promise((resolve) => {
       this.#report = resolve;

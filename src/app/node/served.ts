@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from "node:util";
 import type { Digest } from "../../core/base/index.ts";
 import { type MirrorState, missingApprovals, type PendingUpdate } from "../../core/mirror/index.ts";
 import { BucketError } from "../../io/ports/index.ts";
@@ -7,6 +6,7 @@ import { type GatewayHost, heightAt, type PendingReport, traceOf } from "../gate
 import { type NeighbourHost, Offers } from "../replication/index.ts";
 import { signedCheckpointOf } from "../signing/index.ts";
 import type { Served } from "./http.ts";
+import { remembered } from "./remembered.ts";
 import type { Basis, Play } from "./roles.ts";
 import { statusOf } from "./status.ts";
 
@@ -126,7 +126,7 @@ function treesOf({
 /** Number of hosts that are offered the same content at once. A reader offers it to more, to spare the writers. */
 const copies = { writer: 2, reader: 4 };
 
-function neighboursOf({ neighbours, store, fetcher, reader }: Basis & Play): NeighbourHost {
+function neighboursOf({ neighbours, store, fetcher, intake, reader }: Basis & Play): NeighbourHost {
   const { arriving, lists } = fetcher;
   const offers = new Offers(store.blobs, {
     ...{ arriving, lists },
@@ -136,7 +136,8 @@ function neighboursOf({ neighbours, store, fetcher, reader }: Basis & Play): Nei
   });
   return {
     part: (digest, start, end) => arriving.read(digest, start, end),
-    chunksOf: (digest) => arriving.listOf(digest),
+    // What a publisher says of an arriving blob may be false.
+    chunksOf: (digest) => (store.blobs.has(digest) ? intake : arriving).listOf(digest),
     offers: (changes, asker, wanted) => offers.of(changes, asker, wanted),
     answer: (message) => neighbours.answer(message),
     takes: (name, origin) => neighbours.places.take(name, origin, performance.now()),
@@ -146,19 +147,6 @@ function neighboursOf({ neighbours, store, fetcher, reader }: Basis & Play): Nei
 
 /** Every answer names other mirrors. Their list is reused for this long, milliseconds. */
 const duplicatesForMs = 5000;
-
-/** Makes a list anew after a while. An equal one stays the same object, so that answers that contain it stay valid. */
-function remembered(forMs: number, make: () => readonly string[]): () => readonly string[] {
-  let [list, untilMs]: [readonly string[], number] = [[], Number.NEGATIVE_INFINITY];
-  return () => {
-    const nowMs = performance.now();
-    if (nowMs < untilMs) return list;
-    const made = make();
-    if (!isDeepStrictEqual(made, list)) list = made;
-    untilMs = nowMs + forMs;
-    return list;
-  };
-}
 
 function pendingOf({ network, role, writer }: Basis & Play, id: Digest): PendingReport | undefined {
   const pending = role.state.pending.get(id);

@@ -46,6 +46,8 @@ export interface DeskWriter extends RefusingWriter {
 export interface DeskParts {
   readonly network: Network;
   readonly blobs: BlobStore;
+  /** Stores large blobs that are uploaded whole. */
+  readonly intake: Pick<BlobStore, "putLarge">;
   readonly writer: DeskWriter;
   readonly lists: ChangeLists;
 }
@@ -220,7 +222,7 @@ export class Desk {
     const blob = { digest, size, offset, by: ownerOf(found.value) };
     const put = (): Promise<boolean> =>
       base === undefined
-        ? this.#blobs.putLarge(blob, content)
+        ? this.#now().intake.putLarge(blob, content)
         : putSpliced(this.#blobs, { ...blob, splice: base }, content);
     return refusing(async () => ok({ complete: await put() }));
   }

@@ -8,8 +8,6 @@ import { askBytes, askPieces, free, type Reach } from "../http/index.ts";
 import type { Part, Parted } from "./pieces.ts";
 
 const chunk = limits.blobChunkBytes;
-/** Bytes read at a time for others, because each read opens the file. */
-const readAtOnce = 4 * chunk;
 /** Name of the unfinished files that arrive in parts. Those that arrive from start to end are separate. */
 const by = "parts";
 /** Blobs that are remembered because their lists of chunks did not match. */
@@ -24,6 +22,9 @@ const remembered = { ms: 600_000, chunks: 2 ** 21 };
 /** Stands for the publisher among the sources. It is at fault if the chunks match its list, but not the blob. */
 const publisher = "";
 
+/** Reads bytes into a buffer of whole chunks, in pieces. Each is valid until the next one is requested. */
+export type PartReader = (room: Buffer) => AsyncGenerator<Uint8Array>;
+
 /** Names a blob together with what a publisher says of it, so that a false claim harms no true one. */
 const claimOf = ({ digest, size, chunks }: Parted): string => `${digest} ${size} ${chunks}`;
 
@@ -32,6 +33,8 @@ class Arriving {
   readonly list: Uint8Array;
   /** What a publisher said of the blob. */
   readonly claim: string;
+  /** Ends when the last attempt to store the whole blob does. */
+  storing: Promise<unknown> | undefined;
   readonly #size: number;
   readonly #isHere: boolean[];
 
@@ -128,21 +131,29 @@ export class ArrivingBlobs {
     return this.#known.get(digest)?.has(start, end) ?? false;
   }
 
-  /** Reads bytes for another host, in pieces; `undefined` where {@link has} is false. */
-  read(digest: Digest, start: number, end: number): AsyncIterable<Uint8Array> | undefined {
+  /** Returns what reads bytes for another host; `undefined` where {@link has} is false. */
+  read(digest: Digest, start: number, end: number): PartReader | undefined {
     if (!this.has(digest, start, end)) return undefined;
-    if (this.#blobs.has(digest)) return this.#blobs.stream(digest, start, end);
-    return this.#readParts(digest, start, end);
+    return (room) => this.#read(digest, { start, end, room });
   }
 
-  async *#readParts(digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array> {
-    for (let at = start; at < end; at += readAtOnce) {
-      const to = Math.min(end, at + readAtOnce);
-      // The blob may have been completed in the meantime.
-      const bytes = await this.#blobs.readPart({ digest, by }, at, to);
-      if (bytes !== undefined) yield bytes;
-      else yield* this.#blobs.stream(digest, at, to);
+  async *#read(
+    digest: Digest,
+    { start, end, room }: { readonly start: number; readonly end: number; readonly room: Buffer },
+  ): AsyncGenerator<Uint8Array> {
+    let at = start;
+    // The blob may be completed at any moment.
+    while (at < end && !this.#blobs.has(digest)) {
+      const some = room.subarray(0, end - at);
+      const bytes = await this.#blobs.readPart({ digest, by }, at, some);
+      if (bytes?.length !== some.length) break;
+      yield bytes;
+      at += bytes.length;
     }
+    if (at >= end) return;
+    // Its file gets its final name a moment before the store knows of it.
+    await this.#known.get(digest)?.storing;
+    yield* this.#blobs.lend(digest, { start: at, end, room });
   }
 
   /** Returns the digests of the chunks of an arriving blob. */
@@ -187,7 +198,9 @@ export class ArrivingBlobs {
     if (known?.claim !== claimOf(blob) || !known.isWhole) return false;
     try {
       const nothing = Readable.from([]);
-      await this.#blobs.putLarge({ digest, size, offset: size, by }, nothing);
+      const storing = this.#blobs.putLarge({ digest, size, offset: size, by }, nothing);
+      known.storing = storing.catch(() => undefined);
+      await storing;
       return this.#blobs.size(digest) === size;
     } catch (error) {
       if (!(error instanceof BlobError)) throw error;
@@ -250,9 +263,9 @@ export class ArrivingBlobs {
   /** Takes over the right chunks that an earlier attempt left on the disk. */
   async #takeUp(digest: Digest, size: number, arriving: Arriving): Promise<void> {
     const until = Math.min(size, await this.#blobs.partialSize(digest, by));
+    const room = Buffer.allocUnsafe(until > 0 ? chunk : 0);
     for (let at = 0; at < until; at += chunk) {
-      const end = Math.min(size, at + chunk);
-      const bytes = await this.#blobs.readPart({ digest, by }, at, end);
+      const bytes = await this.#blobs.readPart({ digest, by }, at, room.subarray(0, size - at));
       if (bytes !== undefined && arriving.isRight(at, bytes)) arriving.arrived(at, bytes.length);
     }
   }

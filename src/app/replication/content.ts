@@ -77,6 +77,7 @@ export class ContentFetcher {
   constructor(options: {
     readonly blobs: BlobStore;
     readonly sources: () => readonly string[];
+    readonly intake?: Pick<BlobStore, "putLarge">;
     readonly log: Log;
     readonly onBytes: (source: string, bytes: number) => void;
     /** Hosts that fetch the same content; `undefined` to fetch from the sources only. */

@@ -8,6 +8,7 @@ export { filePlacesRoute } from "./file-places-route.ts";
 export { Follow } from "./follow.ts";
 export { Heads } from "./heads.ts";
 export { LargeContent } from "./large-content.ts";
+export { LargeIntake } from "./large-intake.ts";
 export { LostBlobs } from "./lost-blobs.ts";
 export { MessageFeed } from "./message-feed.ts";
 export { missingBlobs } from "./missing-blobs.ts";

@@ -2,7 +2,7 @@ import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { CodedError, type Digest } from "../../core/base/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
-import { askSums, overlapOf, type ReadLocal, steadily } from "../client/index.ts";
+import { askSums, overlapOf, type ReadLocal, statedOverlap, steadily } from "../client/index.ts";
 import { ask, lent, type Reach, ServerError } from "../http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { putSpliced } from "./splice-blob.ts";
@@ -32,6 +32,7 @@ const nameOf = (source: string, { digest, size }: Omit<Large, "base">): string =
 /** Fetches large blobs, one request each. It resumes interrupted transfers, and fetches only what changed if it can. */
 export class LargeContent {
   readonly #blobs: BlobStore;
+  readonly #intake: Pick<BlobStore, "putLarge">;
   readonly #log: Log;
   readonly #onBytes: (source: string, bytes: number) => void;
   readonly #signal: AbortSignal;
@@ -43,6 +44,8 @@ export class LargeContent {
 
   constructor(options: {
     readonly blobs: BlobStore;
+    /** Stores whole blobs in the place of `blobs`. */
+    readonly intake?: Pick<BlobStore, "putLarge">;
     readonly log: Log;
     readonly onBytes: (source: string, bytes: number) => void;
     readonly signal: AbortSignal;
@@ -50,6 +53,7 @@ export class LargeContent {
   }) {
     this.#reach = options.reach;
     this.#blobs = options.blobs;
+    this.#intake = options.intake ?? options.blobs;
     this.#log = options.log;
     this.#onBytes = options.onBytes;
     this.#signal = options.signal;
@@ -123,7 +127,7 @@ export class LargeContent {
       return;
     const part = { start: offset, end: size, patienceMs };
     const { body, from } = await this.#bytesFrom(source, blob, part);
-    await this.#blobs
+    await this.#intake
       .putLarge({ ...whole, offset: from }, steadily(lent(body)))
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
@@ -146,8 +150,9 @@ export class LargeContent {
     const asked = { patienceMs, signal: this.#signal, reach: this.#reach };
     const [sums, baseSize] = [await askSums(source, digest, asked), this.#blobs.size(base)];
     if (sums?.size !== size || baseSize === undefined) return false;
-    const read = intoOneRoom(this.#blobs, base);
-    const { prefix, suffix } = await overlapOf(sums, { size: baseSize, read });
+    const { prefix, suffix } =
+      statedOverlap(sums, { digest: base, size: baseSize }) ??
+      (await overlapOf(sums, { size: baseSize, read: intoOneRoom(this.#blobs, base) }));
     if (prefix + suffix === 0 || size - prefix - suffix > changedMax) return false;
     const end = size - suffix;
     const middle =

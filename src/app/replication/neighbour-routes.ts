@@ -7,8 +7,9 @@ import {
   type NeighbourReport,
   originOf,
   refuseCode,
-  sendMany,
+  sendThroughRoom,
 } from "../gateway/index.ts";
+import type { PartReader } from "./arriving-blobs.ts";
 
 /** Largest exchange, with as many records as it may have, in bytes. */
 const exchangeBytesMax = 1024 + limits.mirrorRecordsAtOnce * (limits.mirrorRecordBytesMax + 8);
@@ -33,17 +34,12 @@ export interface NeighbourHost {
     by: { readonly asker: string; readonly origin: string },
     wanted: Uint8Array,
   ): Promise<Uint8Array | undefined>;
-  /** Returns bytes of a blob that is stored or still arriving. `undefined` if these bytes are not here yet. */
-  part(digest: Digest, start: number, end: number): AsyncIterable<Uint8Array> | undefined;
-  /** Returns the SHA-256 of each chunk of a blob that is still arriving. */
+  /** Returns what reads bytes of a blob that is stored or still arriving. `undefined` if they are not here yet. */
+  part(digest: Digest, start: number, end: number): PartReader | undefined;
+  /** Returns the SHA-256 of each chunk of a blob that is still arriving, or of a stored one if they are at hand. */
   chunksOf(digest: Digest): Uint8Array | undefined;
   /** Returns which hosts this one knows, and which it follows. */
   report(): NeighbourReport;
-}
-
-async function* buffersOf(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
-  for await (const { buffer, byteOffset, length } of pieces)
-    yield Buffer.from(buffer, byteOffset, length);
 }
 
 /** Serves what hosts exchange outside the order: progress, known hosts, and content that is still arriving. */
@@ -72,7 +68,7 @@ export function neighbourRoutes(server: FastifyInstance, now: () => NeighbourHos
       .type("application/octet-stream")
       .send(Buffer.from(offered));
   });
-  server.get("/.smalti/v1/blobs/:digest/part", (request, reply): FastifyReply => {
+  server.get("/.smalti/v1/blobs/:digest/part", async (request, reply) => {
     const { digest } = request.params as { digest: string };
     const { bytes } = request.query as { bytes?: string };
     const [, start, end] = /^(\d{1,15})-(\d{1,15})$/.exec(String(bytes)) ?? [];
@@ -82,7 +78,7 @@ export function neighbourRoutes(server: FastifyInstance, now: () => NeighbourHos
     const part = now().part(digest, from, to);
     if (part === undefined) return refuseCode(reply, "NOT_FOUND", "these bytes are not here yet");
     reply.header("cache-control", "no-store").type("application/octet-stream");
-    return sendMany(request, reply.header("content-length", to - from), buffersOf(part));
+    return sendThroughRoom(request, reply.header("content-length", to - from), part);
   });
   server.get("/.smalti/neighbours.json", (_, reply) =>
     reply.header("cache-control", "no-store").send(now().report()),

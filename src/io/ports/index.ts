@@ -162,11 +162,14 @@ export interface BlobStore {
   putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void>;
   /** Removes what has arrived of a large blob from one client. */
   removePartial(blob: Pick<PartialBlob, "digest" | "by">): Promise<void>;
-  /** Reads bytes that {@link putPart} wrote, unverified. `undefined` if the blob has no partial file any more. */
+  /**
+   * Reads as many bytes that {@link putPart} wrote as fit into `room`, unverified. `undefined` if the blob has no partial
+   * file any more.
+   */
   readPart(
     blob: Pick<PartialBlob, "digest" | "by">,
     start: number,
-    end: number,
+    room: Uint8Array,
   ): Promise<Uint8Array | undefined>;
   /** Reads a whole blob of moderate size. Rejects with BLOB_CORRUPT if the disk changed it, or with BLOB_MISSING. */
   read(digest: Digest): Promise<Uint8Array>;
@@ -181,6 +184,8 @@ export interface BlobStore {
   sums(
     digest: Digest,
   ): Promise<{ readonly chunkBytes: number; readonly sums: Uint8Array } | undefined>;
+  /** Returns how a blob was made from another one by {@link putRecipe}, if that was not long ago. */
+  spliceOf?(digest: Digest): Splice | undefined;
   /** Reads bytes `start` to `end` (exclusive), in verified pieces. */
   stream(digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array>;
   /**
@@ -196,6 +201,8 @@ export interface BlobStore {
       readonly stretchBytes?: number;
       /** False: a piece is valid only until the next one is requested. This halves the memory. */
       readonly isAhead?: boolean;
+      /** The caller's buffer for all reads, of whole chunks. It replaces `stretchBytes`, and means `isAhead: false`. */
+      readonly room?: Buffer;
     },
   ): AsyncGenerator<Uint8Array>;
   /** All blobs in the order of their digests, from the one after `after` on. */

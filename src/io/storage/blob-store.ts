@@ -228,9 +228,13 @@ export class FileBlobStore implements BlobStore {
   readPart(
     blob: Pick<PartialBlob, "digest" | "by">,
     start: number,
-    end: number,
+    room: Uint8Array,
   ): Promise<Uint8Array | undefined> {
-    return this.#large.readPart(blob, start, end);
+    return this.#large.readPart(blob, start, room);
+  }
+
+  spliceOf(digest: Digest): Splice | undefined {
+    return this.#large.splices.get(digest);
   }
 
   async sums(
@@ -293,7 +297,10 @@ export class FileBlobStore implements BlobStore {
   }
 
   lend(digest: Digest, range: Parameters<BlobStore["lend"]>[1]): AsyncGenerator<Uint8Array> {
-    return this.#stream(digest, range, roomsInTurn(range.isAhead === false ? 1 : 2));
+    const { room, isAhead = true } = range;
+    if (room === undefined) return this.#stream(digest, range, roomsInTurn(isAhead ? 2 : 1));
+    const inRoom = { ...range, stretchBytes: room.length };
+    return this.#stream(digest, inRoom, (bytes) => room.subarray(0, bytes));
   }
 
   async *#stream(

@@ -1,6 +1,7 @@
 import { constants } from "node:fs";
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from "node:fs/promises";
 import { basename, join } from "node:path";
+import { LRUCache } from "lru-cache";
 import { type Digest, isDigest } from "../../core/base/index.ts";
 import { writeWhole } from "../files/index.ts";
 import { BlobError, type PartialBlob, type Splice, StorageError } from "../ports/index.ts";
@@ -15,6 +16,8 @@ import { Uploads } from "./uploads.ts";
 const spareBytes = 256 * 1024 * 1024;
 /** Time after which an untouched partial file is abandoned, milliseconds. */
 const partialKeptMs = 7 * 86_400_000;
+/** Recipes of which it is remembered how they were made. Others fetch them within seconds. */
+const splicesMax = 1024;
 
 /** Access to the index entry of one blob. */
 export interface IndexEntry {
@@ -53,6 +56,8 @@ export async function openLargeBlobs(directory: string, cold?: ColdFiles): Promi
 /** Receives and removes large blobs. The SHA-256 is verified before a blob is stored. */
 export class LargeBlobs {
   readonly files: LargeFiles;
+  /** New recipe → the splice that had its digest. */
+  readonly splices: LRUCache<Digest, Splice> = new LRUCache({ max: splicesMax });
   readonly #directory: string;
   readonly #cold: ColdFiles | undefined;
   /** Partial files that {@link put} is writing. */
@@ -151,7 +156,7 @@ export class LargeBlobs {
   }
 
   async #receiveRecipe(
-    blob: Omit<PartialBlob, "offset">,
+    blob: Omit<PartialBlob, "offset"> & { readonly splice: Splice },
     { draft, index }: { readonly draft: DraftRecipe; readonly index: IndexEntry },
     middle: AsyncIterable<Uint8Array>,
   ): Promise<boolean> {
@@ -162,6 +167,7 @@ export class LargeBlobs {
       await rm(this.files.path(blob.digest), { force: true });
       await draft.moveTo(this.files.path(blob.digest));
       await this.files.syncNames();
+      this.splices.set(blob.digest, blob.splice);
     };
     await this.#complete(blob, { sums, index, keep, discard: () => draft.discard() });
     return true;
@@ -208,14 +214,13 @@ export class LargeBlobs {
   }
 
   /** See `BlobStore.readPart`. */
-  async readPart(blob: Owned, start: number, end: number): Promise<Uint8Array | undefined> {
+  async readPart(blob: Owned, start: number, room: Uint8Array): Promise<Uint8Array | undefined> {
     const flags = constants.O_RDONLY | constants.O_NOFOLLOW;
     const handle = await open(this.#partialPath(blob), flags).catch(() => undefined);
     if (handle === undefined) return undefined;
     try {
-      const buffer = Buffer.allocUnsafe(end - start);
-      const { bytesRead } = await handle.read(buffer, 0, buffer.length, start);
-      return buffer.subarray(0, bytesRead);
+      const { bytesRead } = await handle.read(room, 0, room.length, start);
+      return room.subarray(0, bytesRead);
     } finally {
       await handle.close();
     }
