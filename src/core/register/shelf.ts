@@ -138,8 +138,8 @@ export class Shelf {
     for (const [, stored] of this.#old(name)) yield wireIn(stored);
   }
 
-  #old(name: string, reverse = true): Iterable<readonly [string, Uint8Array]> {
-    return this.#view.range({ start: `r/${name}!o`, end: `r/${name}!p`, reverse });
+  #old(name: string): Iterable<readonly [string, Uint8Array]> {
+    return this.#view.range({ start: `r/${name}!o`, end: `r/${name}!p`, reverse: true });
   }
 
   /** Head of the client's last proposal for a name. */
@@ -179,14 +179,10 @@ export class Shelf {
   #keepOld(name: string, stored: Uint8Array): void {
     const { at } = headIn(stored);
     if (this.#get(registerKeys.old(name, at)) !== undefined) return;
-    const [[lastKey, last] = []] = this.#old(name, false);
-    const oldest = last && headIn(last).at;
-    // As a rule there is one record for each time, and the others need not be read to count them.
-    const isFull =
-      oldest !== undefined &&
-      (at.n - oldest.n >= limits.registerPastMax ||
-        [...this.#old(name)].length >= limits.registerPastMax);
-    if (isFull && lastKey !== undefined) {
+    const others = [...this.#old(name)];
+    const [lastKey, last] = others.at(-1) ?? [];
+    if (lastKey !== undefined && last !== undefined && others.length >= limits.registerPastMax) {
+      const { at: oldest } = headIn(last);
       if (!isLater(at, oldest)) return;
       this.#put(lastKey, oldest.client, undefined);
     }
