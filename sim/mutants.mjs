@@ -1689,8 +1689,8 @@ export const mutants = [
   },
   {
     file: "app/client/overlap.js",
-    find: "prefix + suffix <= Math.min(size, local.size) ?",
-    put: "true ?",
+    find: "rest >= 0 && ",
+    put: "",
     says: "a stated overlap may be longer than the blobs",
   },
   {
@@ -1713,8 +1713,8 @@ export const mutants = [
   },
   {
     file: "core/register/shelf.js",
-    find: "at.n - oldest.n >= limits.registerPastMax",
-    put: "at.n - oldest.n >= limits.registerPastMax - 1",
+    find: "others.length >= limits.registerPastMax",
+    put: "others.length >= limits.registerPastMax - 1",
     says: "registers: a record too few is kept",
   },
   {
@@ -1722,5 +1722,17 @@ export const mutants = [
     find: "keys.push(key);",
     put: ";",
     says: "a range misses entries of a large batch",
+  },
+  {
+    file: "app/client/overlap.js",
+    find: " && rest <= unstatedBytesMax",
+    put: "",
+    says: "a source makes all hosts fetch more than has changed",
+  },
+  {
+    file: "app/client/hash-pool.js",
+    find: "this.#stop.abort();",
+    put: "",
+    says: "a scan that failed goes on hashing",
   },
 ];

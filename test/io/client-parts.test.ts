@@ -267,7 +267,9 @@ describe("the scan cache", () => {
     const absent = () =>
       assert.rejects(pool.hash(join(directory, "absent"), bytes.length), /ENOENT/);
     await Promise.all([absent(), absent()]);
+    const ended = assert.rejects(pool.hash(join(directory, "a"), bytes.length), /abort/);
     await pool.close();
+    await ended;
   });
 
   test("a published tree equals the directory unless it kept files or skipped a height", () => {

@@ -120,6 +120,7 @@ describe("a new version of a stored blob", () => {
       { ...right, digest: digestOf(next) },
       { ...right, prefix: at + 1 },
       { ...right, suffix: -1 },
+      { ...right, prefix: MiB },
       { ...right, prefix: 0.5 },
     ]) {
       const { bytes, hasCompared } = await fetched(t, splice);

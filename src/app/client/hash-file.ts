@@ -15,11 +15,11 @@ export interface HashedFile {
 }
 
 /** Hashes a file in one pass. */
-export async function hashFile(file: string): Promise<HashedFile> {
+export async function hashFile(file: string, signal?: AbortSignal): Promise<HashedFile> {
   const hash = createHash("sha256");
   const sums = new ChunkSums();
   let size = 0;
-  for await (const piece of piecesOf(file)) {
+  for await (const piece of piecesOf(file, signal)) {
     hash.update(piece);
     sums.update(piece);
     size += piece.length;
@@ -28,11 +28,11 @@ export async function hashFile(file: string): Promise<HashedFile> {
 }
 
 /** Like {@link hashFile}, but Node's threads hash the chunks meanwhile. That takes a copy of each, and a second core. */
-export async function hashFileOnTwoCores(file: string): Promise<HashedFile> {
+export async function hashFileOnTwoCores(file: string, signal: AbortSignal): Promise<HashedFile> {
   const hash = createHash("sha256");
   const sums: Buffer[] = [];
   let size = 0;
-  for await (const piece of piecesOf(file)) {
+  for await (const piece of piecesOf(file, signal)) {
     const chunks = Array.from({ length: Math.ceil(piece.length / chunk) }, (_, i) =>
       subtle.digest("SHA-256", piece.subarray(i * chunk, (i + 1) * chunk)),
     );
@@ -44,11 +44,15 @@ export async function hashFileOnTwoCores(file: string): Promise<HashedFile> {
 }
 
 /** Reads a file into one buffer, in pieces of whole chunks. New memory for each would make V8 collect again and again. */
-async function* piecesOf(file: string): AsyncGenerator<Uint8Array> {
+async function* piecesOf(
+  file: string,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<Uint8Array> {
   const room = Buffer.allocUnsafe(4 * chunk);
   const handle = await open(file);
   try {
     for (let filled = 0; ; ) {
+      signal?.throwIfAborted();
       const { bytesRead } = await handle.read(room, filled, room.length - filled, null);
       filled += bytesRead;
       if (bytesRead > 0 && filled < room.length) continue;

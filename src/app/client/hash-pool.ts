@@ -9,6 +9,7 @@ const worthThreadsBytes = 16 * 1024 * 1024;
 export class HashPool {
   #pool: Promise<Tinypool> | undefined;
   #isBusy = false;
+  readonly #stop = new AbortController();
 
   hash(file: string, bytes: number): Promise<HashedFile> {
     if (bytes < worthThreadsBytes) return hashFile(file);
@@ -18,7 +19,8 @@ export class HashPool {
   async #here(file: string): Promise<HashedFile> {
     this.#isBusy = true;
     try {
-      return await (this.#pool === undefined ? hashFileOnTwoCores(file) : hashFile(file));
+      const hash = this.#pool === undefined ? hashFileOnTwoCores : hashFile;
+      return await hash(file, this.#stop.signal);
     } finally {
       this.#isBusy = false;
     }
@@ -29,7 +31,9 @@ export class HashPool {
     return (await this.#pool).run(file, { name: "hashFile" });
   }
 
+  /** Ends the hashing of large files, too. */
   async close(): Promise<void> {
+    this.#stop.abort();
     await (await this.#pool)?.destroy();
   }
 }

@@ -1,5 +1,5 @@
 import { crc32 } from "node:zlib";
-import { type Digest, fromBase64 } from "../../core/base/index.ts";
+import { type Digest, fromBase64, limits } from "../../core/base/index.ts";
 import { type Ask, askFields, type Fields, isNatural, rowsOf } from "../http/index.ts";
 
 /**
@@ -55,14 +55,21 @@ function spliceIn(said: unknown): BlobSums["splice"] {
   return isWhole ? { digest, prefix, suffix } : undefined;
 }
 
-/** Returns what the server says that its blob shares with a local one, if it names that one and the numbers fit both. */
+/** A comparison by chunks may miss as many equal bytes. */
+const unstatedBytesMax = 2 * limits.blobChunkBytes;
+
+/**
+ * Returns what the server says that its blob shares with a local one, if that is nearly all of the shorter one. A server
+ * that states too little could otherwise make hosts fetch much more than has changed, and pass that on.
+ */
 export function statedOverlap(
   { size, splice }: BlobSums,
   local: { readonly digest: Digest; readonly size: number },
 ): Overlap | undefined {
   if (splice?.digest !== local.digest) return undefined;
   const { prefix, suffix } = splice;
-  return prefix + suffix <= Math.min(size, local.size) ? { prefix, suffix } : undefined;
+  const rest = Math.min(size, local.size) - prefix - suffix;
+  return rest >= 0 && rest <= unstatedBytesMax ? { prefix, suffix } : undefined;
 }
 
 /** Bytes to read at a time, but at least one chunk. */
