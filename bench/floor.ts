@@ -5,52 +5,66 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { scanDirectory } from "../src/app/client/index.ts";
 import { has, RsyncMirrors } from "./rsync.ts";
 
 const run = promisify(execFile);
 const keepCopy = fileURLToPath(new URL("./keep-copy.js", import.meta.url));
 const writers = 4;
 
-/** The work for large files that no protocol can spare, beside rsync as in `mirror`. */
+/**
+ * What four writers must do with new large files in any case, beside rsync as in `mirror`: three copies, without a sync.
+ * There is no publisher, and nothing is sent, ordered or signed.
+ */
 export interface FloorRow {
-  /** Time in which the publisher hashes them, and then in which four hosts hash, write and sync them, seconds. */
-  readonly publisherS: number;
+  /** Time in which the slowest of four processes hashes, writes and syncs the files, seconds. */
   readonly hostsS: number;
   readonly rsyncS: number | undefined;
   readonly ratio: number | undefined;
   readonly workHash: string;
 }
 
-/** Syncs the disks, and then measures the work, seconds. */
-async function seconds(work: () => Promise<unknown>): Promise<number> {
+async function hostsIn(directory: string, source: string): Promise<readonly string[][]> {
   await run("sync");
-  const at = performance.now();
-  await work();
-  return (performance.now() - at) / 1000;
+  const keep = (_: unknown, i: number) =>
+    run(process.execPath, [keepCopy, source, join(directory, `w${i}`)]);
+  const all = await Promise.all(Array.from({ length: writers }, keep));
+  return all.map(({ stdout }) => stdout.trim().split("\n"));
 }
 
-/** Measures it for `files` files of `bytes` each. Nothing is sent, ordered or signed. */
+async function rsyncIn(directory: string, source: string): Promise<number | undefined> {
+  if (!(await has("rsync"))) return undefined;
+  const mirrors = new RsyncMirrors(directory);
+  try {
+    await mirrors.start();
+    await run("sync");
+    const at = performance.now();
+    await mirrors.copy(source);
+    return (performance.now() - at) / 1000;
+  } finally {
+    await mirrors.stop();
+  }
+}
+
+/** Measures it three times for `files` files of `bytes` each. The two sides take turns in going first. */
 export async function benchFloor(files: number, bytes: number): Promise<readonly FloorRow[]> {
   const directory = await mkdtemp(join(tmpdir(), "smalti-floor-"));
-  const source = join(directory, "source");
-  const mirrors = (await has("rsync")) ? new RsyncMirrors(directory) : undefined;
+  const [source, copies] = [join(directory, "source"), join(directory, "copies")];
   try {
     await mkdir(source);
     for (let i = 0; i < files; i++) await writeFile(join(source, `b${i}`), randomBytes(bytes));
-    await mirrors?.start();
-    const work = createHash("sha256");
-    const keep = async (_: unknown, i: number): Promise<void> => {
-      const { stdout } = await run(process.execPath, [keepCopy, source, join(directory, `w${i}`)]);
-      work.update(stdout);
-    };
-    const publisherS = await seconds(() => scanDirectory(source));
-    const hostsS = await seconds(() => Promise.all(Array.from({ length: writers }, keep)));
-    const rsyncS = mirrors && (await seconds(() => mirrors.copy(source)));
-    const ratio = rsyncS && (publisherS + hostsS) / rsyncS;
-    return [{ publisherS, hostsS, rsyncS, ratio, workHash: work.digest("hex").slice(0, 16) }];
+    const rows: FloorRow[] = [];
+    for (const isRsyncFirst of [false, true, false]) {
+      const before = isRsyncFirst ? await rsyncIn(copies, source) : undefined;
+      const said = await hostsIn(copies, source);
+      const rsyncS = before ?? (await rsyncIn(copies, source));
+      const hostsS = Math.max(...said.map((lines) => Number(lines.at(-1))));
+      const digests = said.flatMap((lines) => lines.slice(0, -1)).join();
+      const workHash = createHash("sha256").update(digests).digest("hex").slice(0, 16);
+      rows.push({ hostsS, rsyncS, ratio: rsyncS && hostsS / rsyncS, workHash });
+      await rm(copies, { recursive: true });
+    }
+    return rows;
   } finally {
-    await mirrors?.stop();
     await rm(directory, { recursive: true, force: true });
   }
 }

@@ -1,4 +1,5 @@
 // keep-copy.js FROM TO: the least that a host must do with new files. It hashes, writes and syncs each, without a network.
+// Prints their digests, and then the seconds that it took.
 import { createHash } from "node:crypto";
 import {
   closeSync,
@@ -13,6 +14,7 @@ import { join } from "node:path";
 
 const [from = "", to = ""] = process.argv.slice(2);
 const room = Buffer.allocUnsafe(2 ** 20);
+const startedMs = performance.now();
 mkdirSync(to, { recursive: true });
 for (const name of readdirSync(from)) {
   const [source, copy] = [openSync(join(from, name), "r"), openSync(join(to, name), "w")];
@@ -25,3 +27,4 @@ for (const name of readdirSync(from)) {
   for (const file of [source, copy]) closeSync(file);
   process.stdout.write(`${hash.digest("hex")}\n`);
 }
+process.stdout.write(`${(performance.now() - startedMs) / 1000}\n`);

@@ -1735,4 +1735,10 @@ export const mutants = [
     put: "",
     says: "a scan that failed goes on hashing",
   },
+  {
+    file: "app/replication/arriving-blobs.js",
+    find: "this.#blobs.has(digest) ? undefined : ",
+    put: "",
+    says: "a publisher's false list of chunks is served for a stored blob",
+  },
 ];

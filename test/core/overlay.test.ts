@@ -43,3 +43,13 @@ test("property: an overlay returns the newest value of each key, copied or adopt
     { numRuns: 200 },
   );
 });
+
+test("a range over a large batch has all keys of its kind, each with its last value", () => {
+  const batch = new KindedMap<number>();
+  for (let i = 0; i < 5000; i++) batch.set(`x/${i}`, i);
+  batch.set("a/1", 1).set("a/2", 2).set("a/1", 3);
+  assert.throws(() => batch.delete("a/2"), /no value/);
+  const overlay = new Overlay<number>();
+  overlay.add(batch);
+  assert.deepEqual(Object.fromEntries(overlay.between("a/", "a0")), { "a/1": 3, "a/2": 2 });
+});

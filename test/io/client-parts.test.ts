@@ -1,13 +1,25 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { lstatSync } from "node:fs";
-import { chmod, mkdir, mkdtemp, readdir, rm, symlink, utimes, writeFile } from "node:fs/promises";
+import { lstatSync, readFileSync } from "node:fs";
+import {
+  chmod,
+  mkdir,
+  mkdtemp,
+  open,
+  readdir,
+  rm,
+  symlink,
+  utimes,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
+import { hashFile } from "../../src/app/client/hash-file.ts";
 import { HashPool } from "../../src/app/client/hash-pool.ts";
 import {
   isLikeLocal,
@@ -263,13 +275,45 @@ describe("the scan cache", () => {
       assert.deepEqual(leaf, { kind: "file", digest: sha256(content), ...of }, path);
     }
     const pool = new HashPool();
-    // The first one is hashed in the main thread, the second in another.
+    const alone = new HashPool();
+    assert.deepEqual(
+      await alone.hash(join(directory, "a"), bytes.length),
+      await hashFile(join(directory, "a")),
+    );
     const absent = () =>
       assert.rejects(pool.hash(join(directory, "absent"), bytes.length), /ENOENT/);
     await Promise.all([absent(), absent()]);
-    const ended = assert.rejects(pool.hash(join(directory, "a"), bytes.length), /abort/);
     await pool.close();
+  });
+
+  test("a single large file is hashed right although reads are short, and not to its end after a failure", async () => {
+    const [pipe, bytes] = [join(directory, "pipe"), Buffer.alloc(3_000_000, "a large file ")];
+    execFileSync("mkfifo", [pipe]);
+    const [hashed] = await Promise.all([
+      new HashPool().hash(pipe, 2 ** 30),
+      writeFile(pipe, bytes),
+    ]);
+    await writeFile(join(directory, "a"), bytes);
+    assert.deepEqual(hashed, await hashFile(join(directory, "a")));
+    const pool = new HashPool();
+    const ended = assert.rejects(pool.hash(pipe, 2 ** 30), /abort/);
+    const feeding = await open(pipe, "w");
+    await pool.close();
+    await feeding.write("more").catch(() => undefined);
+    await feeding.close();
     await ended;
+  });
+
+  test("a large file that cannot be read is an error of the local tree", async () => {
+    const file = join(directory, "large");
+    await writeFile(file, Buffer.alloc(600_000));
+    const cache = {
+      leafOf: () => undefined,
+      noteFile: () => readFileSync(join(directory, "absent")),
+    };
+    await assert.rejects(scanDirectory(directory, { cache: cache as never }), {
+      name: "LocalTreeError",
+    });
   });
 
   test("a published tree equals the directory unless it kept files or skipped a height", () => {

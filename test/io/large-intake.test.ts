@@ -146,7 +146,16 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
   });
   const arriving = new ArrivingBlobs(await storeOf(t));
   const server = configureServer();
-  const host: Pick<NeighbourHost, "part"> = { part: (...asked) => arriving.read(...asked) };
+  const buffers = new Set<Buffer>();
+  const host: Pick<NeighbourHost, "part"> = {
+    part: (...asked) => {
+      const read = arriving.read(...asked) ?? assert.fail("the part is here");
+      return (buffer) => {
+        buffers.add(buffer);
+        return read(buffer);
+      };
+    },
+  };
   neighbourRoutes(server, () => host as NeighbourHost);
   const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
   t.after(() => server.close());
@@ -166,4 +175,25 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
   const [meanwhile, isStored] = await Promise.all([areSent(), arriving.finish(blob)]);
   assert.ok(meanwhile && isStored, "while it is completed");
   assert.ok(await areSent(), "once it is stored");
+  const before = buffers.size;
+  for (let i = 0; i < 10; i++) assert.ok(await isSent(undefined, i));
+  assert.ok(buffers.size < before + 3, "one answer after the other needs no new buffers");
+});
+
+test("a false list of chunks is not passed on once the true blob is stored", async (t) => {
+  const other = bytesOf(2, content.length);
+  const blob = { ...whole, chunks: chunksDigest(listOf(other)) };
+  const source = await sourceOf(t, ({ search }) =>
+    search ? other.subarray(0, MiB) : listOf(other),
+  );
+  const blobs = await storeOf(t);
+  const arriving = new ArrivingBlobs(blobs);
+  await arriving.bring(
+    source,
+    { blob, start: 0, end: MiB },
+    { base: undefined, patienceMs: 20_000 },
+  );
+  assert.deepEqual(arriving.listOf(whole.digest), listOf(other));
+  await blobs.putLarge(whole, inPieces(content));
+  assert.equal(arriving.listOf(whole.digest), undefined);
 });

@@ -215,6 +215,27 @@ describe("state store", () => {
     }
   });
 
+  test("the index finds most places of a large update in its cache, and later those of the next", (t) => {
+    const index = new BlobIndex(store);
+    const digests = Array.from(
+      { length: 70_000 },
+      (_, n) => n.toString(16).padStart(64, "0") as Digest,
+    );
+    index.set(digests.map((digest) => [digest, { kind: "large", size: 1 }] as const));
+    const get = store.get.bind(store);
+    let reads = 0;
+    t.after(() => Reflect.deleteProperty(store, "get"));
+    store.get = (key) => {
+      reads++;
+      return get(key);
+    };
+    for (const digest of digests) index.get(digest);
+    assert.equal(reads, 70_000 - 65_536);
+    reads = 0;
+    for (let i = 0; i < 400_000; i++) index.get(digests.at(-1) as Digest);
+    assert.ok(reads < 4 * 65_536, `${reads} reads of one place`);
+  });
+
   test("what the thread has written is read at once", async () => {
     await store.flushed();
     for (let round = 1; round <= 12; round++) {

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { ChunkSums } from "../../src/app/client/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import { signFetchRequest } from "../../src/core/mirror/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
@@ -95,6 +96,40 @@ describe("large files that changed in part", () => {
         (await readdir(join(host.home, "data", "blobs", "large"))).includes(recipe),
         host.name,
       );
+  });
+
+  test("a writer with followers lists the chunks of a new file without reading it again", async () => {
+    const [source, bytes] = [join(net.directory, "listed"), randomBytes(3_000_000)];
+    await mkdir(source);
+    await writeFile(join(source, "a"), bytes);
+    // Each writer gets a follower, and the reader asks for no list.
+    for (const { http } of net.writers)
+      await (
+        await fetch(`${http}/.smalti/v1/commits?after=0&size=0&wait=0&by=${"a".repeat(16)}`)
+      ).arrayBuffer();
+    const reader = net.readers[0] ?? assert.fail("no reader");
+    await reader.end();
+    try {
+      const height = await publisher.publish(source, "listed");
+      const sums = new ChunkSums();
+      sums.update(bytes);
+      const list = Buffer.from(sums.list());
+      for (const writer of net.writers) {
+        await until(
+          async () => (await writer.status()).height >= height,
+          30_000,
+          "it has the file",
+        );
+        const path = join(writer.host.home, "data", "blobs", "large", sha256(bytes));
+        await rename(path, `${path}.away`);
+        const answer = await fetch(`${writer.http}/.smalti/v1/blobs/${sha256(bytes)}/chunks`);
+        const said = Buffer.from(await answer.arrayBuffer());
+        await rename(`${path}.away`, path);
+        assert.ok(list.equals(said), writer.host.name);
+      }
+    } finally {
+      await reader.start();
+    }
   });
 
   test("other writers fetch a file while the upload of further ones goes on", async () => {

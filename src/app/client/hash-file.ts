@@ -15,11 +15,11 @@ export interface HashedFile {
 }
 
 /** Hashes a file in one pass. */
-export async function hashFile(file: string, signal?: AbortSignal): Promise<HashedFile> {
+export async function hashFile(file: string): Promise<HashedFile> {
   const hash = createHash("sha256");
   const sums = new ChunkSums();
   let size = 0;
-  for await (const piece of piecesOf(file, signal)) {
+  for await (const piece of piecesOf(file)) {
     hash.update(piece);
     sums.update(piece);
     size += piece.length;
@@ -44,10 +44,7 @@ export async function hashFileOnTwoCores(file: string, signal: AbortSignal): Pro
 }
 
 /** Reads a file into one buffer, in pieces of whole chunks. New memory for each would make V8 collect again and again. */
-async function* piecesOf(
-  file: string,
-  signal: AbortSignal | undefined,
-): AsyncGenerator<Uint8Array> {
+async function* piecesOf(file: string, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
   const room = Buffer.allocUnsafe(4 * chunk);
   const handle = await open(file);
   try {

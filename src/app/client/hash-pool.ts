@@ -1,37 +1,30 @@
 import { availableParallelism } from "node:os";
+import { setImmediate } from "node:timers/promises";
 import type { Tinypool } from "tinypool";
 import { type HashedFile, hashFile, hashFileOnTwoCores } from "./hash-file.ts";
 
 /** Smaller files are hashed before a thread would have started. */
 const worthThreadsBytes = 16 * 1024 * 1024;
 
-/** Hashes large files: one in the main thread, and others that come meanwhile in up to one thread a core. */
+/** Hashes files in up to one thread a core. A single large file starts no thread. */
 export class HashPool {
   #pool: Promise<Tinypool> | undefined;
-  #isBusy = false;
+  /** Large files that were asked for so far. */
+  #large = 0;
   readonly #stop = new AbortController();
 
-  hash(file: string, bytes: number): Promise<HashedFile> {
+  async hash(file: string, bytes: number): Promise<HashedFile> {
     if (bytes < worthThreadsBytes) return hashFile(file);
-    return this.#isBusy ? this.#inThread(file) : this.#here(file);
-  }
-
-  async #here(file: string): Promise<HashedFile> {
-    this.#isBusy = true;
-    try {
-      const hash = this.#pool === undefined ? hashFileOnTwoCores : hashFile;
-      return await hash(file, this.#stop.signal);
-    } finally {
-      this.#isBusy = false;
-    }
-  }
-
-  async #inThread(file: string): Promise<HashedFile> {
+    this.#large++;
+    // A scan names the next files in the same turn.
+    await setImmediate();
+    this.#stop.signal.throwIfAborted();
+    if (this.#large === 1) return hashFileOnTwoCores(file, this.#stop.signal);
     this.#pool ??= openPool();
     return (await this.#pool).run(file, { name: "hashFile" });
   }
 
-  /** Ends the hashing of large files, too. */
+  /** Also ends the hashing of large files. */
   async close(): Promise<void> {
     this.#stop.abort();
     await (await this.#pool)?.destroy();

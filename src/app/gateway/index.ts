@@ -26,7 +26,7 @@ export type {
   WitnessReport,
 } from "./host-api.ts";
 export { hostRoutes } from "./host-routes.ts";
-export { sendThroughRoom } from "./lent-answers.ts";
+export { sendThroughBuffer } from "./lent-answers.ts";
 export { logRoutes } from "./log-routes.ts";
 export { messageRoutes } from "./message-routes.ts";
 export { mirrorPages, traceOf } from "./mirror-pages.ts";

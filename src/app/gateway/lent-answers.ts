@@ -53,7 +53,7 @@ const spareMax = 4;
 const spare: WeakRef<Buffer>[] = [];
 
 /** Sends pieces that are read into one buffer, each when the kernel has the one before. Throws like {@link sendLent}. */
-export async function sendThroughRoom(
+export async function sendThroughBuffer(
   request: FastifyRequest,
   reply: FastifyReply,
   piecesIn: (room: Buffer) => AsyncGenerator<Uint8Array>,

@@ -136,8 +136,7 @@ function neighboursOf({ neighbours, store, fetcher, intake, reader }: Basis & Pl
   });
   return {
     part: (digest, start, end) => arriving.read(digest, start, end),
-    // What a publisher says of an arriving blob may be false.
-    chunksOf: (digest) => (store.blobs.has(digest) ? intake : arriving).listOf(digest),
+    chunksOf: (digest) => intake.listOf(digest) ?? arriving.listOf(digest),
     offers: (changes, asker, wanted) => offers.of(changes, asker, wanted),
     answer: (message) => neighbours.answer(message),
     takes: (name, origin) => neighbours.places.take(name, origin, performance.now()),

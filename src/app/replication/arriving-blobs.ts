@@ -156,9 +156,9 @@ export class ArrivingBlobs {
     yield* this.#blobs.lend(digest, { start: at, end, room });
   }
 
-  /** Returns the digests of the chunks of an arriving blob. */
+  /** Returns the digests of the chunks of an arriving blob. They may be false, so they do not count for a stored one. */
   listOf(digest: Digest): Uint8Array | undefined {
-    return this.#known.get(digest)?.list;
+    return this.#blobs.has(digest) ? undefined : this.#known.get(digest)?.list;
   }
 
   /**

@@ -5,7 +5,7 @@ import { ChunkSums } from "../client/index.ts";
 import { partBytes } from "./pieces.ts";
 
 /** Lists of chunks that are remembered: their bytes, which are those of 64 GiB of content, and milliseconds. */
-const remembered = { bytes: 8 * 1024 * 1024, ms: 600_000 };
+const kept = { bytes: 8 * 1024 * 1024, ms: 600_000 };
 
 /**
  * Stores large blobs that arrive from start to end, and hashes their chunks on the way if this host has followers. They
@@ -15,13 +15,13 @@ export class LargeIntake {
   readonly #blobs: Pick<BlobStore, "putLarge">;
   readonly #hasFollowers: () => boolean;
   readonly #lists = new LRUCache<Digest, Uint8Array>({
-    maxSize: remembered.bytes,
+    maxSize: kept.bytes,
     sizeCalculation: ({ length }) => length,
-    ttl: remembered.ms,
+    ttl: kept.ms,
     ttlAutopurge: true,
   });
 
-  constructor(blobs: Pick<BlobStore, "putLarge">, hasFollowers: () => boolean = () => false) {
+  constructor(blobs: Pick<BlobStore, "putLarge">, hasFollowers: () => boolean) {
     this.#blobs = blobs;
     this.#hasFollowers = hasFollowers;
   }

@@ -7,7 +7,7 @@ import {
   type NeighbourReport,
   originOf,
   refuseCode,
-  sendThroughRoom,
+  sendThroughBuffer,
 } from "../gateway/index.ts";
 import type { PartReader } from "./arriving-blobs.ts";
 
@@ -78,7 +78,7 @@ export function neighbourRoutes(server: FastifyInstance, now: () => NeighbourHos
     const part = now().part(digest, from, to);
     if (part === undefined) return refuseCode(reply, "NOT_FOUND", "these bytes are not here yet");
     reply.header("cache-control", "no-store").type("application/octet-stream");
-    return sendThroughRoom(request, reply.header("content-length", to - from), part);
+    return sendThroughBuffer(request, reply.header("content-length", to - from), part);
   });
   server.get("/.smalti/neighbours.json", (_, reply) =>
     reply.header("cache-control", "no-store").send(now().report()),

@@ -102,9 +102,8 @@ class Layer<V> {
 }
 
 /**
- * A map that sorts its keys by their first character, which is the key space of an entry, while it is filled. To do that
- * for the first range of a large batch would stop the host for a tenth of a second. It must start empty, and no key
- * may be deleted.
+ * A map that groups its keys by their first character, which is the key space of an entry, while it is filled. To do that
+ * for the first range of a large batch would stop the host for a tenth of a second. It must start empty.
  */
 export class KindedMap<V> extends Map<string, V> {
   readonly #byKind = new Map<string, string[]>();
@@ -118,6 +117,16 @@ export class KindedMap<V> extends Map<string, V> {
     if (keys === undefined) this.#byKind.set(kind, [key]);
     else keys.push(key);
     return this;
+  }
+
+  override delete(key: string): boolean {
+    assert(!this.has(key), "a batch removes a key by giving it no value");
+    return false;
+  }
+
+  override clear(): void {
+    super.clear();
+    this.#byKind.clear();
   }
 
   /** The keys that begin with this character. */

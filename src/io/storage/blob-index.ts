@@ -6,8 +6,8 @@ import { decodePlace, encodePlace, type Place } from "./blob-places.ts";
 /** Cached places, about 10 MB. */
 const placesKept = 65_536;
 /**
- * Places that do not fit before the cache starts anew. A host goes through the blobs of an update several times, and would
- * find none of a larger update if each new place drove out an old one.
+ * A full cache takes no new places, and is emptied once it has refused so many. A host reads the places of an update
+ * several times in the same order. If each new one drove out an old one, it would never find one of a large update.
  */
 const leftOutMax = 4 * placesKept;
 const pageEntries = 2000;

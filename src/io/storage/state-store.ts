@@ -36,7 +36,10 @@ export async function openStateStore(directory: string): Promise<LmdbStateStore>
 
 /** Most entries that the main thread writes in one transaction (about 15 ms). A separate thread writes larger ones. */
 const inlineMax = 4096;
-/** It also writes a run of commits of so many `entries`, after the `first` ones: for fewer it is not worth starting. */
+/**
+ * Commits of more than `entries` that follow one another form a run. The main thread writes the `first` ones. If the run
+ * goes on, the other thread is worth starting.
+ */
 const run = { entries: 512, first: 2 };
 /** Time until waiting entries are committed, milliseconds. */
 const waitingMs = 1000;
