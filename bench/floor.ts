@@ -12,8 +12,8 @@ const keepCopy = fileURLToPath(new URL("./keep-copy.js", import.meta.url));
 const writers = 4;
 
 /**
- * What four writers must do with new large files in any case, beside rsync as in `mirror`: three copies, without a sync.
- * There is no publisher, and nothing is sent, ordered or signed.
+ * What four writers must do with new large files in any case, beside rsync as in `mirror`, which makes three copies
+ * and syncs none. There is no publisher, and nothing is sent, ordered or signed.
  */
 export interface FloorRow {
   /** Time in which the slowest of four processes hashes, writes and syncs the files, seconds. */

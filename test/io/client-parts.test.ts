@@ -304,7 +304,7 @@ describe("the scan cache", () => {
     await ended;
   });
 
-  test("a large file that cannot be read is an error of the local tree", async () => {
+  test("a system error after a wait for a file is an error of the local tree", async () => {
     const file = join(directory, "large");
     await writeFile(file, Buffer.alloc(600_000));
     const cache = {

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import { ChunkSums } from "../../src/app/client/index.ts";
+import { blobRoutes } from "../../src/app/gateway/blob-routes.ts";
 import { configureServer, listenOn } from "../../src/app/gateway/index.ts";
 import { ArrivingBlobs } from "../../src/app/replication/arriving-blobs.ts";
 import {
@@ -180,7 +181,7 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
   assert.ok(buffers.size < before + 3, "one answer after the other needs no new buffers");
 });
 
-test("a false list of chunks is not passed on once the true blob is stored", async (t) => {
+test("a false list of chunks is not cached, nor passed on once the true blob is stored", async (t) => {
   const other = bytesOf(2, content.length);
   const blob = { ...whole, chunks: chunksDigest(listOf(other)) };
   const source = await sourceOf(t, ({ search }) =>
@@ -193,7 +194,17 @@ test("a false list of chunks is not passed on once the true blob is stored", asy
     { blob, start: 0, end: MiB },
     { base: undefined, patienceMs: 20_000 },
   );
-  assert.deepEqual(arriving.listOf(whole.digest), listOf(other));
+  const server = configureServer();
+  const neighbours = { chunksOf: arriving.listOf.bind(arriving) };
+  blobRoutes(server, () => ({ blobs, neighbours }) as never);
+  const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
+  t.after(() => server.close());
+  const asked = async () => {
+    const answer = await fetch(`http://127.0.0.1:${port}/.smalti/v1/blobs/${blob.digest}/chunks`);
+    const isCached = answer.headers.get("cache-control") !== "no-store";
+    return { isCached, list: new Uint8Array(await answer.arrayBuffer()) };
+  };
+  assert.deepEqual(await asked(), { isCached: false, list: listOf(other) });
   await blobs.putLarge(whole, inPieces(content));
-  assert.equal(arriving.listOf(whole.digest), undefined);
+  assert.deepEqual(await asked(), { isCached: true, list: listOf(content) });
 });

@@ -39,11 +39,13 @@ export function blobRoutes(server: FastifyInstance, now: () => GatewayHost): voi
   });
   server.get("/.smalti/v1/blobs/:digest/chunks", async (request, reply) => {
     const { digest } = request.params as { digest: string };
+    // The list of an arriving blob is only a publisher's word.
+    const isStored = isDigest(digest) && now().blobs.has(digest);
     const list = isDigest(digest) ? await chunksOf(now(), chunkLists, digest) : undefined;
     if (list === undefined)
       return refuseCode(reply, "NOT_FOUND", "no blob of several chunks has that digest here");
     return reply
-      .header("cache-control", "public, max-age=31536000, immutable")
+      .header("cache-control", isStored ? "public, max-age=31536000, immutable" : "no-store")
       .type("application/octet-stream")
       .send(Buffer.from(list));
   });
