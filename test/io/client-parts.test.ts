@@ -256,7 +256,7 @@ describe("the scan cache", () => {
     assert.deepEqual((await nextRun(false)).cache.differencesTo(rootOfLeaves(local), local), []);
   });
 
-  test("large files are hashed correctly by threads, and errors are reported", async () => {
+  test("large files are hashed correctly by threads, and errors are reported", async (t) => {
     const bytes = Buffer.alloc(20 * 1024 * 1024 + 300_000, "a large file ");
     for (const name of ["a", "b", "c"]) await writeFile(join(directory, name), bytes);
     await writeFile(join(directory, "d"), bytes.subarray(0, 600_000));
@@ -276,6 +276,7 @@ describe("the scan cache", () => {
     }
     const pool = new HashPool();
     const alone = new HashPool();
+    t.after(() => alone.close());
     assert.deepEqual(
       await alone.hash(join(directory, "a"), bytes.length),
       await hashFile(join(directory, "a")),
@@ -286,13 +287,12 @@ describe("the scan cache", () => {
     await pool.close();
   });
 
-  test("a single large file is hashed right although reads are short, and not to its end after a failure", async () => {
+  test("a single large file is hashed right although reads are short, and not to its end after a failure", async (t) => {
+    const first = new HashPool();
+    t.after(() => first.close());
     const [pipe, bytes] = [join(directory, "pipe"), Buffer.alloc(3_000_000, "a large file ")];
     execFileSync("mkfifo", [pipe]);
-    const [hashed] = await Promise.all([
-      new HashPool().hash(pipe, 2 ** 30),
-      writeFile(pipe, bytes),
-    ]);
+    const [hashed] = await Promise.all([first.hash(pipe, 2 ** 30), writeFile(pipe, bytes)]);
     await writeFile(join(directory, "a"), bytes);
     assert.deepEqual(hashed, await hashFile(join(directory, "a")));
     const pool = new HashPool();
@@ -302,6 +302,15 @@ describe("the scan cache", () => {
     await feeding.write("more").catch(() => undefined);
     await feeding.close();
     await ended;
+  });
+
+  test("large files are hashed in a program that Node got as an argument", async () => {
+    await writeFile(join(directory, "a"), Buffer.alloc(2 ** 24));
+    const module = new URL("../../src/app/client/local-tree.js", import.meta.url);
+    const program = `const { scanDirectory } = await import(${JSON.stringify(module)});
+      console.log((await scanDirectory(process.argv[1])).has("a"));`;
+    const said = execFileSync(process.execPath, ["--input-type=module", "-e", program, directory]);
+    assert.equal(String(said), "true\n");
   });
 
   test("a system error after a wait for a file is an error of the local tree", async () => {

@@ -1,4 +1,4 @@
-import { createHash, subtle } from "node:crypto";
+import { createHash } from "node:crypto";
 import { open } from "node:fs/promises";
 import { type Digest, limits } from "../../core/base/index.ts";
 import { ChunkSums } from "./chunk-sums.ts";
@@ -19,7 +19,7 @@ export async function hashFile(file: string): Promise<HashedFile> {
   const hash = createHash("sha256");
   const sums = new ChunkSums();
   let size = 0;
-  for await (const piece of piecesOf(file)) {
+  for await (const piece of piecesOf(file, Buffer.allocUnsafe(4 * chunk))) {
     hash.update(piece);
     sums.update(piece);
     size += piece.length;
@@ -27,29 +27,35 @@ export async function hashFile(file: string): Promise<HashedFile> {
   return { digest: hash.digest("hex") as Digest, size, sums: sums.list() };
 }
 
-/** Like {@link hashFile}, but Node's threads hash the chunks meanwhile. That takes a copy of each, and a second core. */
-export async function hashFileOnTwoCores(file: string, signal: AbortSignal): Promise<HashedFile> {
+/** Returns the SHA-256 of each chunk of these bytes. */
+export function hashChunks(bytes: Uint8Array): Uint8Array {
+  const sums = new ChunkSums();
+  sums.update(bytes);
+  return sums.list();
+}
+
+/** Like {@link hashFile}, but `elsewhere` runs {@link hashChunks} meanwhile, on memory that threads can share. */
+export async function hashFileOnTwoCores(
+  file: string,
+  elsewhere: (bytes: Uint8Array) => Promise<Uint8Array>,
+): Promise<HashedFile> {
   const hash = createHash("sha256");
-  const sums: Buffer[] = [];
+  const sums: Uint8Array[] = [];
   let size = 0;
-  for await (const piece of piecesOf(file, signal)) {
-    const chunks = Array.from({ length: Math.ceil(piece.length / chunk) }, (_, i) =>
-      subtle.digest("SHA-256", piece.subarray(i * chunk, (i + 1) * chunk)),
-    );
+  for await (const piece of piecesOf(file, Buffer.from(new SharedArrayBuffer(32 * chunk)))) {
+    const chunks = elsewhere(piece);
     hash.update(piece);
-    for (const sum of await Promise.all(chunks)) sums.push(Buffer.from(sum));
+    sums.push(await chunks);
     size += piece.length;
   }
   return { digest: hash.digest("hex") as Digest, size, sums: new Uint8Array(Buffer.concat(sums)) };
 }
 
 /** Reads a file into one buffer, in pieces of whole chunks. New memory for each would make V8 collect again and again. */
-async function* piecesOf(file: string, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
-  const room = Buffer.allocUnsafe(4 * chunk);
+async function* piecesOf(file: string, room: Buffer): AsyncGenerator<Uint8Array> {
   const handle = await open(file);
   try {
     for (let filled = 0; ; ) {
-      signal?.throwIfAborted();
       const { bytesRead } = await handle.read(room, filled, room.length - filled, null);
       filled += bytesRead;
       if (bytesRead > 0 && filled < room.length) continue;

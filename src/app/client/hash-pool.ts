@@ -6,7 +6,7 @@ import { type HashedFile, hashFile, hashFileOnTwoCores } from "./hash-file.ts";
 /** Smaller files are hashed before a thread would have started. */
 const worthThreadsBytes = 16 * 1024 * 1024;
 
-/** Hashes files in up to one thread a core. A single large file starts no thread. */
+/** Hashes files in up to one thread a core. A single large file is hashed by two of them. */
 export class HashPool {
   #pool: Promise<Tinypool> | undefined;
   /** Large files that were asked for so far. */
@@ -19,9 +19,15 @@ export class HashPool {
     // A scan names the next files in the same turn.
     await setImmediate();
     this.#stop.signal.throwIfAborted();
-    if (this.#large === 1) return hashFileOnTwoCores(file, this.#stop.signal);
+    const isAlone = this.#large === 1;
     this.#pool ??= openPool();
-    return (await this.#pool).run(file, { name: "hashFile" });
+    const pool = await this.#pool;
+    const run = async <T>(name: "hashFile" | "hashChunks", of: unknown): Promise<T> => {
+      this.#stop.signal.throwIfAborted();
+      return pool.run(of, { name });
+    };
+    if (isAlone) return hashFileOnTwoCores(file, (piece) => run("hashChunks", piece));
+    return run("hashFile", file);
   }
 
   /** Also ends the hashing of large files. */
@@ -38,6 +44,8 @@ async function openPool(): Promise<Tinypool> {
   return new Tinypool({
     filename,
     runtime: "worker_threads",
+    // A thread does not start with some flags of its process, such as `--input-type`.
+    execArgv: [],
     minThreads: 1,
     maxThreads: availableParallelism(),
   });
