@@ -275,6 +275,7 @@ describe("the scan cache", () => {
       assert.deepEqual(leaf, { kind: "file", digest: sha256(content), ...of }, path);
     }
     const pool = new HashPool();
+    t.after(() => pool.close());
     const alone = new HashPool();
     t.after(() => alone.close());
     assert.deepEqual(
@@ -282,12 +283,12 @@ describe("the scan cache", () => {
       await hashFile(join(directory, "a")),
     );
     const absent = () =>
-      assert.rejects(pool.hash(join(directory, "absent"), bytes.length), /ENOENT/);
+      assert.rejects(pool.hash(join(directory, "absent"), bytes.length), { code: "ENOENT" });
     await Promise.all([absent(), absent()]);
     await pool.close();
   });
 
-  test("a single large file is hashed right although reads are short, and not to its end after a failure", async (t) => {
+  test("a single large file is hashed right although reads are short, and not once its pool is closed", async (t) => {
     const first = new HashPool();
     t.after(() => first.close());
     const [pipe, bytes] = [join(directory, "pipe"), Buffer.alloc(3_000_000, "a large file ")];
@@ -296,6 +297,7 @@ describe("the scan cache", () => {
     await writeFile(join(directory, "a"), bytes);
     assert.deepEqual(hashed, await hashFile(join(directory, "a")));
     const pool = new HashPool();
+    t.after(() => pool.close());
     const ended = assert.rejects(pool.hash(pipe, 2 ** 30), /abort/);
     const feeding = await open(pipe, "w");
     await pool.close();
@@ -309,7 +311,9 @@ describe("the scan cache", () => {
     const module = new URL("../../src/app/client/local-tree.js", import.meta.url);
     const program = `const { scanDirectory } = await import(${JSON.stringify(module)});
       console.log((await scanDirectory(process.argv[1])).has("a"));`;
-    const said = execFileSync(process.execPath, ["--input-type=module", "-e", program, directory]);
+    const said = execFileSync(process.execPath, ["--input-type=module", "-e", program, directory], {
+      timeout: 60_000,
+    });
     assert.equal(String(said), "true\n");
   });
 

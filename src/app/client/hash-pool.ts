@@ -1,3 +1,4 @@
+import { access, constants } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { setImmediate } from "node:timers/promises";
 import type { Tinypool } from "tinypool";
@@ -27,7 +28,11 @@ export class HashPool {
       return pool.run(of, { name });
     };
     if (isAlone) return hashFileOnTwoCores(file, (piece) => run("hashChunks", piece));
-    return run("hashFile", file);
+    return run<HashedFile>("hashFile", file).catch(async (error: unknown) => {
+      // The error of a thread has no code. If the file is gone or forbidden, this one has.
+      await access(file, constants.R_OK);
+      throw error;
+    });
   }
 
   /** Also ends the hashing of large files. */
