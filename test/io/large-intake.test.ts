@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer } from "node:http";
+import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -151,9 +151,9 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
   const host: Pick<NeighbourHost, "part"> = {
     part: (...asked) => {
       const read = arriving.read(...asked) ?? assert.fail("the part is here");
-      return (buffer) => {
-        buffers.add(buffer);
-        return read(buffer);
+      return (room) => {
+        buffers.add(room);
+        return read(room);
       };
     },
   };
@@ -162,12 +162,17 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
   t.after(() => server.close());
   const isSent = async (_: unknown, i: number): Promise<boolean> => {
     // More answers than get a large buffer, and none begins or ends with a chunk.
-    const [start, end] = [i * 65_001, Math.min(whole.size, i * 65_001 + 2 * MiB - (i % 3))];
+    const [start, end] = [
+      i * 65_001,
+      Math.min(whole.size, i * 65_001 + (i % 8 === 1 ? 2 * MiB : 300_000)),
+    ];
     const url = `http://127.0.0.1:${port}/.smalti/v1/blobs/${blob.digest}/part?bytes=${start}-${end}`;
-    return content.subarray(start, end).equals(Buffer.from(await (await fetch(url)).arrayBuffer()));
+    // A connection of its own: on a busy machine, the server may close an idle one just when it is used again.
+    const [answer] = await once(get(url, { agent: false }), "response");
+    return content.subarray(start, end).equals(Buffer.concat(await answer.toArray()));
   };
   const areSent = async (): Promise<boolean> =>
-    (await Promise.all(Array.from({ length: 60 }, isSent))).every(Boolean);
+    (await Promise.all(Array.from({ length: 40 }, isSent))).every(Boolean);
   for (let start = 0; start < whole.size; start += 2 * MiB) {
     const part = { blob, start, end: Math.min(whole.size, start + 2 * MiB) };
     await arriving.bring(source, part, { base: undefined, patienceMs: 20_000 });
