@@ -119,6 +119,9 @@ function unitFiles(directory) {
 
 /** Source files → the tests nearest to them, quickest first. These run before all others. */
 const near = [
+  [/large-intake|lent-answers|client\/overlap|arriving-blobs/, ["large-intake", "arriving-blobs"]],
+  [/hash-pool/, ["hash-pool"]],
+  [/base\/overlay/, ["overlay"]],
   [/bare-requests/, ["bare-requests"]],
   [/content-swarm|replication\/offers/, ["content-swarm"]],
   [/joint|signings|secret\/(numbers|frost)/, ["frost", "joint-key"]],

@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
-import { ChunkSums } from "../../src/app/client/index.ts";
+import { hashChunks as listOf } from "../../src/app/client/hash-file.ts";
 import { blobRoutes } from "../../src/app/gateway/blob-routes.ts";
 import { configureServer, listenOn } from "../../src/app/gateway/index.ts";
 import { ArrivingBlobs } from "../../src/app/replication/arriving-blobs.ts";
@@ -23,12 +23,6 @@ import { bytesOf, digestOf, inPieces } from "../support/blob-rules.ts";
 const MiB = 2 ** 20;
 const content = bytesOf(1, 5 * MiB + 1234);
 const whole = { digest: digestOf(content), size: content.length, offset: 0 };
-
-function listOf(bytes: Uint8Array): Uint8Array {
-  const sums = new ChunkSums();
-  sums.update(bytes);
-  return sums.list();
-}
 
 async function storeOf(t: TestContext) {
   const directory = await mkdtemp(join(tmpdir(), "smalti-intake-"));
