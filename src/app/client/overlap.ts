@@ -55,7 +55,7 @@ function spliceIn(said: unknown): BlobSums["splice"] {
   return isWhole ? { digest, prefix, suffix } : undefined;
 }
 
-/** A comparison by chunks may miss as many equal bytes. */
+/** Most bytes that a stated overlap may leave out. A comparison of chunks misses up to one chunk at each end, too. */
 const unstatedBytesMax = 2 * limits.blobChunkBytes;
 
 /**

@@ -44,6 +44,7 @@ export async function sendLent(
   return reply;
 }
 
+/** Size of a buffer while few large answers are being sent: a whole part of a blob takes one read. */
 const roomBytes = 8 * limits.blobChunkBytes;
 const spareMax = 4;
 /**

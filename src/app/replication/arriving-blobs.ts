@@ -33,7 +33,7 @@ class Arriving {
   readonly list: Uint8Array;
   /** What a publisher said of the blob. */
   readonly claim: string;
-  /** Ends when the last attempt to store the whole blob does. */
+  /** Resolves when the latest attempt to store the whole blob has ended. */
   storing: Promise<unknown> | undefined;
   readonly #size: number;
   readonly #isHere: boolean[];

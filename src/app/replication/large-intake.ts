@@ -4,7 +4,7 @@ import type { BlobStore, PartialBlob } from "../../io/ports/index.ts";
 import { ChunkSums } from "../client/index.ts";
 import { partBytes } from "./pieces.ts";
 
-/** Lists of chunks that are remembered: their bytes, which are those of 64 GiB of content, and milliseconds. */
+/** Total size of the remembered lists, enough for 64 GiB of content, and how long each is remembered. */
 const kept = { bytes: 8 * 1024 * 1024, ms: 600_000 };
 
 /**

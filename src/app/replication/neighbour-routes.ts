@@ -10,14 +10,13 @@ import {
   sendThroughBuffer,
 } from "../gateway/index.ts";
 import type { PartReader } from "./arriving-blobs.ts";
+import { partBytes } from "./pieces.ts";
 
 /** Largest exchange, with as many records as it may have, in bytes. */
 const exchangeBytesMax = 1024 + limits.mirrorRecordsAtOnce * (limits.mirrorRecordBytesMax + 8);
 
 /** Largest list of wanted pieces of an update, one bit each, in bytes. */
 const bitsMax = 65_536;
-/** Largest part of a blob that one request may ask for, in bytes. */
-const partBytesMax = 8 * limits.blobChunkBytes;
 
 /** What hosts of the network exchange outside the order. */
 export interface NeighbourHost {
@@ -73,8 +72,8 @@ export function neighbourRoutes(server: FastifyInstance, now: () => NeighbourHos
     const { bytes } = request.query as { bytes?: string };
     const [, start, end] = /^(\d{1,15})-(\d{1,15})$/.exec(String(bytes)) ?? [];
     const [from, to] = [Number(start), Number(end)];
-    if (!isDigest(digest) || !(from < to) || to - from > partBytesMax)
-      return refuseCode(reply, "BAD_REQUEST", `bytes must be START-END, up to ${partBytesMax}`);
+    if (!isDigest(digest) || !(from < to) || to - from > partBytes)
+      return refuseCode(reply, "BAD_REQUEST", `bytes must be START-END, up to ${partBytes}`);
     const part = now().part(digest, from, to);
     if (part === undefined) return refuseCode(reply, "NOT_FOUND", "these bytes are not here yet");
     reply.header("cache-control", "no-store").type("application/octet-stream");

@@ -1,7 +1,10 @@
 import { type Digest, limits } from "../../core/base/index.ts";
 import type { ChangeList } from "../../core/mirror/index.ts";
 
-/** Size of the parts of large blobs that are offered and requested separately, bytes. They consist of whole chunks. */
+/**
+ * Size of the parts of large blobs that are offered and requested separately, bytes. They consist of whole chunks.
+ * No request may ask for more.
+ */
 export const partBytes: number = 8 * limits.blobChunkBytes;
 /** One offer is this share of an update, in whole parts: at least one, and at most so many. */
 const share = { ofAll: 1 / 4, partsMax: 4 };

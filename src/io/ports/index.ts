@@ -201,7 +201,7 @@ export interface BlobStore {
       readonly stretchBytes?: number;
       /** False: a piece is valid only until the next one is requested. This halves the memory. */
       readonly isAhead?: boolean;
-      /** The caller's buffer for all reads, of whole chunks. It replaces `stretchBytes`, and means `isAhead: false`. */
+      /** A buffer of whole chunks that the store may read into. It replaces `stretchBytes`, and implies `isAhead: false`. */
       readonly room?: Buffer;
     },
   ): AsyncGenerator<Uint8Array>;

@@ -16,7 +16,7 @@ import { Uploads } from "./uploads.ts";
 const spareBytes = 256 * 1024 * 1024;
 /** Time after which an untouched partial file is abandoned, milliseconds. */
 const partialKeptMs = 7 * 86_400_000;
-/** Recipes of which it is remembered how they were made. Others fetch them within seconds. */
+/** Number of new recipes whose splices are remembered. Other hosts ask for them within seconds. */
 const splicesMax = 1024;
 
 /** Access to the index entry of one blob. */
@@ -56,7 +56,7 @@ export async function openLargeBlobs(directory: string, cold?: ColdFiles): Promi
 /** Receives and removes large blobs. The SHA-256 is verified before a blob is stored. */
 export class LargeBlobs {
   readonly files: LargeFiles;
-  /** New recipe → the splice that had its digest. */
+  /** Digest of a new recipe → the splice from which it was made. */
   readonly splices: LRUCache<Digest, Splice> = new LRUCache({ max: splicesMax });
   readonly #directory: string;
   readonly #cold: ColdFiles | undefined;
