@@ -1,7 +1,7 @@
 // Bundles what users get (dist/smalti): the command line, the library and the modules of their threads, with all
 // packages inside but those that `external` names. An installation is then small and has the versions that were tested,
 // and a process reads a dozen files at its start instead of a thousand.
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
@@ -26,6 +26,22 @@ const native = {
       const contents = code.replace(own, 'let dirName = pathModule.join(__filename, "../lmdb");');
       return { contents, loader: "js" };
     });
+  },
+};
+
+/** Platforms for which the bundle has libsodium. On others, hosts use OpenSSL. */
+const sodiumPlatforms = ["linux-x64", "linux-arm64"];
+
+/** Takes libsodium from beside the bundle. A binary that is missing or does not load leaves the binding empty. */
+const sodium = {
+  name: "sodium",
+  setup({ onLoad }) {
+    onLoad({ filter: /[\\/]sodium-native[\\/]binding\.js$/ }, () => ({
+      contents: `const file = ["../sodium/", process.platform, "-", process.arch, ".node"].join("");
+try {
+  process.dlopen(module, require("node:path").join(__filename, file));
+} catch {}`,
+    }));
   },
 };
 
@@ -111,10 +127,16 @@ const require = requireFrom(import.meta.url);
 const __filename = pathOf(import.meta.url);`,
   },
   alias: { lmdb: "./node_modules/lmdb/dist/index.cjs" },
-  plugins: [native, unused, required],
+  plugins: [native, sodium, unused, required],
 });
 mkdirSync(join(out, "lmdb"));
 writeFileSync(join(out, "lmdb", "package.json"), '{ "name": "lmdb" }\n');
+mkdirSync(join(out, "sodium"));
+for (const platform of sodiumPlatforms)
+  copyFileSync(
+    join(root, "node_modules/sodium-native/prebuilds", platform, "sodium-native.node"),
+    join(out, "sodium", `${platform}.node`),
+  );
 // `smalti/client`, for Node and for pages. Whoever bundles it drops what he does not use.
 for (const platform of ["node", "browser"])
   await build({
@@ -128,4 +150,8 @@ for (const platform of ["node", "browser"])
   });
 await buildConsole(shared);
 const rule = `\n${"─".repeat(80)}\n\n`;
-writeFileSync(join(out, "LICENSES.txt"), licences(server.metafile.inputs).join(rule));
+const libsodium = readFileSync(join(root, "packaging/libsodium.txt"), "utf8");
+writeFileSync(
+  join(out, "LICENSES.txt"),
+  [...licences(server.metafile.inputs), libsodium].join(rule),
+);

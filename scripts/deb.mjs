@@ -132,7 +132,8 @@ async function contents({ version, date, maintainer, natives, cpu }) {
   const lmdb = join(natives, `@lmdb/lmdb-linux-${cpu}`);
   const doc = "usr/share/doc/smalti";
   const news = `smalti (${version}) unstable; urgency=medium\n\n  * See changelog.gz.\n\n -- ${maintainer}  ${date.toUTCString().replace("GMT", "+0000")}\n`;
-  const needed = [...files, ...packages.map((path) => join(path, "package.json"))];
+  const sodium = `dist/smalti/sodium/linux-${cpu}.node`;
+  const needed = [...files, sodium, ...packages.map((path) => join(path, "package.json"))];
   const about = { name: "smalti", version: readJson("package.json").version, type: "module" };
   return [
     ...needed.map((path) => [join(home, path), readFileSync(join(root, path))]),

@@ -1,6 +1,7 @@
 import crypto, { type KeyObject } from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import { LRUCache } from "lru-cache";
+import sodium from "sodium-native";
 
 /**
  * Has this process check each Ed25519 signature once. All simulated hosts and clients check the same ones, which took a
@@ -24,4 +25,11 @@ export function rememberSignatures(): void {
   };
   crypto.verify = remembered as typeof crypto.verify;
   syncBuiltinESMExports();
+  const accepts = sodium.crypto_sign_verify_detached;
+  sodium.crypto_sign_verify_detached = (signature, message, key) => {
+    const question = crypto.hash("sha256", Buffer.concat([key, signature, message]));
+    const verdict = verdicts.get(question) ?? accepts(signature, message, key);
+    verdicts.set(question, verdict);
+    return verdict;
+  };
 }

@@ -1,6 +1,7 @@
 import { ed25519 } from "@noble/curves/ed25519.js";
-import { sha256 } from "@noble/hashes/sha2.js";
-import { InvariantError, toHex, utf8 } from "../../core/base/index.ts";
+import { bytesToNumberLE } from "@noble/curves/utils.js";
+import { sha256, sha512 } from "@noble/hashes/sha2.js";
+import { concatBytes, equalBytes, InvariantError, toHex, utf8 } from "../../core/base/index.ts";
 
 /**
  * Replaces `node:crypto` for the core (`core/platform.d.ts`) in browsers. Bundlers substitute it through the `browser`
@@ -37,6 +38,10 @@ export function createPublicKey({ key }: { readonly key: { readonly x: string } 
   return { raw: Uint8Array.from(atob(base64), (letter) => letter.charCodeAt(0)) };
 }
 
+/**
+ * Gives OpenSSL's verdicts: checks [S]B = R + [k]A, without the cofactor. RFC 8032 §5.1.7 also allows the equation with
+ * it, by which the library's own `verify` accepts signatures that hosts refuse.
+ */
 // biome-ignore lint/complexity/useMaxParams: the platform's own signature
 export function verify(
   _: null,
@@ -44,8 +49,20 @@ export function verify(
   key: KeyObject,
   signature: Uint8Array,
 ): boolean {
-  // The strict rules of RFC 8032, which OpenSSL applies too, instead of ZIP 215.
-  return ed25519.verify(signature, message, key.raw, { zip215: false });
+  const { BASE, Fn } = ed25519.Point;
+  const [r, s] = [signature.subarray(0, 32), bytesToNumberLE(signature.subarray(32))];
+  const a = pointOf(key.raw);
+  if (a === undefined || s >= Fn.ORDER) return false;
+  const k = Fn.create(bytesToNumberLE(sha512(concatBytes([r, key.raw, message]))));
+  return equalBytes(BASE.multiplyUnsafe(s).subtract(a.multiplyUnsafe(k)).toBytes(), r);
+}
+
+function pointOf(bytes: Uint8Array): typeof ed25519.Point.BASE | undefined {
+  try {
+    return ed25519.Point.fromBytes(bytes);
+  } catch {
+    return undefined;
+  }
 }
 
 export function createPrivateKey(): never {

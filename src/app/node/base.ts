@@ -2,8 +2,9 @@ import { access } from "node:fs/promises";
 import { join } from "node:path";
 import { CodedError } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
-import { Ed25519Verifier } from "../../core/crypto/index.ts";
+import type { Verifier } from "../../core/crypto/index.ts";
 import { type LoadedKey, loadKeyFile, lockIdentity, readSaved } from "../../io/files/index.ts";
+import { SodiumVerifier } from "../../io/signatures/index.ts";
 import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { ConfigError, parseGenesis } from "../genesis/index.ts";
 import { OwnRegisters } from "../register-service/index.ts";
@@ -35,7 +36,7 @@ export interface Base {
   readonly nodeKey: LoadedKey;
   readonly log: Log;
   readonly metrics: Metrics;
-  readonly verifier: Ed25519Verifier;
+  readonly verifier: Verifier;
   readonly tickets: Tickets;
   /** Whether this host asked to join the writers. */
   readonly isJoining: boolean;
@@ -64,7 +65,7 @@ export async function openBase(
   );
   const lock = await lockIdentity(nodeKey.publicKey);
   const log = openLog(config.logging, config.moniker);
-  const verifier = new Ed25519Verifier();
+  const verifier = new SodiumVerifier();
   const { signer } = nodeKey;
   return {
     ...{ config, home, genesisText, nodeKey, log, verifier, openState },

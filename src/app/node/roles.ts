@@ -3,6 +3,7 @@ import type { Progress } from "../../core/broadcast/index.ts";
 import type { Network, NetworkParent } from "../../core/committee/index.ts";
 import type { DetectorChoice } from "../../core/opinion/index.ts";
 import { FollowerHost, type HostRecovery, WriterHost } from "../../core/replica/index.ts";
+import { sodiumSigner } from "../../io/signatures/index.ts";
 import { Auditor, Challenger } from "../accountability/index.ts";
 import {
   EpochEnd,
@@ -112,8 +113,8 @@ function writerMachine(
   return new WriterHost({
     ...{ network, verifier, recovery },
     author: self,
-    blockSigner: keys.block.signer,
-    cosignSigner: keys.cosign.signer,
+    blockSigner: sodiumSigner(keys.block),
+    cosignSigner: sodiumSigner(keys.cosign),
     hostSigner: nodeKey.signer,
     view: viewOf(of),
     detector: detectorOf(config),

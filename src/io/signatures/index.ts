@@ -1,0 +1,1 @@
+export { SodiumVerifier, sodiumSigner } from "./sodium.ts";
