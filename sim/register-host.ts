@@ -138,6 +138,7 @@ export class RegisterHost {
     return {
       get: (key) => store.get(key),
       range: (range) => store.range(range),
+      keys: (range) => store.keys(range),
       write: (...parts) => (isOver() ? undefined : store.write(...parts)),
       flushed: async () => {
         await this.#realm.sleep(this.#realm.random.below(4));
@@ -178,6 +179,7 @@ export class RegisterHost {
           });
           return reverse ? shown.reverse() : shown;
         },
+        keys: () => [],
       },
     };
   }
@@ -194,7 +196,7 @@ export class RegisterHost {
     const chosen = this.#realm.random.chance(0.5) ? own : other;
     const found = chosen && decodeRecord(wireIn(chosen));
     if (found?.ok !== true || this.#realm.random.chance(0.5)) return chosen;
-    const shelf = new Shelf({ get: () => undefined, range: () => [] });
+    const shelf = new Shelf({ get: () => undefined, range: () => [], keys: () => [] });
     shelf.keep({ ...found.value, consents: { ...found.value.consents, votes: [] } });
     return [...shelf.writes.values()].find((value) => value !== undefined && value.length > 6);
   }
@@ -205,7 +207,7 @@ export class RegisterHost {
     const by = this.#realm.signer(`${this.name} node`);
     const at = { n: 2 ** 20, client: by.publicKey };
     const value = Buffer.from(`forged ${this.name}`);
-    const shelf = new Shelf({ get: () => undefined, range: () => [] });
+    const shelf = new Shelf({ get: () => undefined, range: () => [], keys: () => [] });
     const votes = [0, 1, 2, 3].map((author) => [author, by.sign(value)] as const);
     shelf.keep({ ...signProposal({ group, name, at, value }, by), consents: { epoch: 0, votes } });
     return shelf.writes;

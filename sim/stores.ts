@@ -60,6 +60,10 @@ export class SimStateStore implements StateStore {
     }
   }
 
+  keys(range: { readonly start: string; readonly end: string }): readonly string[] {
+    return Array.from(this.range(range), ([key]) => key);
+  }
+
   async flushed(): Promise<void> {
     this.#flush(this.#pending.length);
   }

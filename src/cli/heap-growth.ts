@@ -1,19 +1,27 @@
-/** A heap is large from so many bytes on, until it has shrunk to half of that. A host looks at its own at an interval. */
-const large = { bytes: 96 * 1024 * 1024, everyMs: 1000 };
-/** A large heap is collected once it has grown by so many percent. On a large machine, V8 waits for up to 300. */
-const growthPercent = 40;
+import type { Config } from "../app/config/index.ts";
+
+/** A heap is large from so many bytes of old objects on, until it has half of that. A host looks at an interval. */
+const large = { bytes: 64 * 1024 * 1024, everyMs: 1000 };
+/**
+ * A heap is collected once it has grown by so many percent. With 0, V8 chooses: up to 300 after much work, and about 45
+ * under a light load.
+ */
+const growthPercent = { large: 40, writer: 200, reader: 0 };
 /** The newest version of V8 that is known to have the flag. */
 const triedUpTo = 14;
 
-/** Has V8 collect garbage earlier while the heap of this process is large (`docs/decisions/55-heap-growth.md`). */
-export function boundHeapGrowth(): void {
+/** Has V8 collect a large heap early, and a writer's small one late (`docs/decisions/55-heap-growth.md`). */
+export function steerHeapGrowth({ role }: Pick<Config, "role">): void {
   if (Number.parseInt(process.versions.v8, 10) > triedUpTo) return;
-  const { getHeapStatistics, setFlagsFromString } = process.getBuiltinModule("node:v8");
-  let isBounded = false;
+  const { getHeapSpaceStatistics, setFlagsFromString } = process.getBuiltinModule("node:v8");
+  let percent = 0;
   setInterval(() => {
-    const isLarge = getHeapStatistics().total_heap_size >= large.bytes / (isBounded ? 2 : 1);
-    if (isLarge === isBounded) return;
-    isBounded = isLarge;
-    setFlagsFromString(`--heap-growing-percent=${isBounded ? growthPercent : 0}`);
+    // The young generation does not count: it keeps its size as long as a host has any work.
+    const old = getHeapSpaceStatistics().filter(({ space_name }) => !space_name.startsWith("new_"));
+    const bytes = old.reduce((sum, space) => sum + space.space_used_size, 0);
+    const isLarge = bytes >= large.bytes / (percent === growthPercent.large ? 2 : 1);
+    const due = growthPercent[isLarge ? "large" : role];
+    if (due !== percent) setFlagsFromString(`--heap-growing-percent=${due}`);
+    percent = due;
   }, large.everyMs).unref();
 }

@@ -8,7 +8,7 @@ import { limits } from "../core/base/index.ts";
 import { loadKeyFile } from "../io/files/index.ts";
 import { optimiseLaterIn } from "./cold-code.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "./context.ts";
-import { boundHeapGrowth } from "./heap-growth.ts";
+import { steerHeapGrowth } from "./heap-growth.ts";
 import { initCommands } from "./init-commands.ts";
 import { keysCommands } from "./keys-commands.ts";
 import { exitCodeOf, exitCodes, note, say, sayJson, sayTable } from "./output.ts";
@@ -122,8 +122,9 @@ function startCommand(program: Command): void {
       });
       let failure: Error | undefined;
       const home = homeDirectory(options);
-      optimiseLaterIn(await loadConfig(home));
-      boundHeapGrowth();
+      const config = await loadConfig(home);
+      optimiseLaterIn(config);
+      steerHeapGrowth(config);
       do {
         const node = await startNodeWithin(home, (await aroundOf(home)) ?? outside);
         failure = await Promise.race([stop, node.failed]);

@@ -152,6 +152,19 @@ const rules: Readonly<Record<string, Rule>> = {
     await state.flushed();
     assert.equal(text(state.get("b") ?? Buffer.alloc(0)), "b");
   },
+  "state: the keys of a range include what is not durable yet": async ({ state }) => {
+    state.write(["a", "b", "d", "e", "f"].map((key) => [key, Buffer.from(key)] as const));
+    await state.flushed();
+    state.write([
+      ["c", Buffer.from("new")],
+      ["d", undefined],
+      ["e", Buffer.from("new")],
+      ["g", Buffer.from("new")],
+    ]);
+    assert.deepEqual(state.keys({ start: "b", end: "f" }), ["b", "c", "e"]);
+    await state.flushed();
+    assert.deepEqual(state.keys({ start: "b", end: "f" }), ["b", "c", "e"]);
+  },
 };
 
 const kinds = { "the real ports": realPorts, "the simulated ports": simulatedPorts } as const;

@@ -80,6 +80,7 @@ describe("the register desk of a host", () => {
     const store: StateStore = {
       get: (key) => memory.get(key),
       range: (range) => memory.range(range),
+      keys: (range) => memory.keys(range),
       write: (...parts) => memory.write(...parts),
       flushed: () => busy.then(() => memory.flushed()),
       frozen: () => memory.frozen(),

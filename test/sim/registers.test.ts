@@ -134,12 +134,16 @@ describe("simulated registers", () => {
       { group, name: "stable", at, value: Buffer.from("last") },
       mallory,
     );
-    const shelf = new Shelf({ get: () => undefined, range: () => [] });
+    const shelf = new Shelf({ get: () => undefined, range: () => [], keys: () => [] });
     shelf.propose(proposal);
     const made = [...shelf.writes].flatMap(([key, value]) =>
       key.startsWith(registerKeys.start) && value !== undefined ? [[key, value] as const] : [],
     );
-    const view = { get: (key: string) => new Map(made).get(key), range: () => made };
+    const view = {
+      get: (key: string) => new Map(made).get(key),
+      range: () => made,
+      keys: () => [],
+    };
     const liar = world.host("h0");
     const answer = liar.answer.bind(liar);
     liar.answer = async (wire) => {

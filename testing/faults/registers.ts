@@ -15,7 +15,7 @@ import {
 import type { KeyOf } from "./keys.ts";
 import { over } from "./over.ts";
 
-const nothing: RegisterView = { get: () => undefined, range: () => [] };
+const nothing: RegisterView = { get: () => undefined, range: () => [], keys: () => [] };
 
 /** A proposal for a time that is this far ahead comes from a friend: no honest writer consents to it. */
 const farAhead = 1000;
@@ -28,6 +28,7 @@ function viewOf(shelf: Shelf): RegisterView {
   return {
     get: (wanted) => made.find(([key]) => key === wanted)?.[1],
     range: ({ start, end }) => made.filter(([key]) => key >= start && key < end),
+    keys: () => [],
   };
 }
 

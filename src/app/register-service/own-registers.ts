@@ -16,6 +16,7 @@ import { mayRegister } from "../../core/mirror/index.ts";
 import { decodeRequest, encodeReading, type RegisterRecord } from "../../core/register/index.ts";
 import { type LoadedKey, replaceFile } from "../../io/files/index.ts";
 import type { StateStore } from "../../io/ports/index.ts";
+import { sodiumSigner } from "../../io/signatures/index.ts";
 import { EpochTrust } from "../client/index.ts";
 import { keysNamedBy } from "../committee/index.ts";
 import type { RegisterReport, Wait } from "../gateway/index.ts";
@@ -239,7 +240,7 @@ async function seatOf(
 ): Promise<RegisterSeat> {
   const member = defined(configuration.members[self], "a writer is a member");
   const { cosign } = await keysNamedBy(member, keysDirectory);
-  return { author: self, signer: cosign.signer };
+  return { author: self, signer: sodiumSigner(cosign) };
 }
 
 /** Wraps a store so that a failed read or write ends the host. Answers after that could be wrong. */
@@ -258,6 +259,7 @@ function orFatal(store: StateStore, fatal: (error: unknown) => void): StateStore
   return {
     get: (key) => tried(() => store.get(key)),
     range: (range) => store.range(range),
+    keys: (range) => tried(() => store.keys(range)),
     write: (...parts) => tried(() => store.write(...parts)),
     flushed: () => store.flushed().catch(told),
     frozen: () => store.frozen(),

@@ -28,7 +28,8 @@ export interface GraphReader<V extends Vertex = Vertex> {
 }
 
 /** Counts distinct authors, as every quorum does: twins count once. */
-export function authorCount(vertices: Iterable<Vertex>): number {
+export function authorCount(vertices: readonly Vertex[]): number {
+  if (vertices.length < 2) return vertices.length;
   const authors = new Set<Author>();
   for (const vertex of vertices) authors.add(vertex.ref.author);
   return authors.size;
@@ -148,9 +149,8 @@ export function isNextSlot(slot: SlotPlace, next: SlotPlace, leadersPerRound: nu
 /** Returns the leaders of a round in order (`dag.md` §7): the first `count` of the committee, rotated by the round. */
 export function leadersOf(round: number, n: number, count: number): readonly Slot[] {
   assert(count >= 1 && count <= n, "a round has between one leader and all writers");
-  return Array.from({ length: count }, (_, rank) => ({
-    round,
-    rank,
-    author: ((round + rank) % n) as Author,
-  }));
+  const slots: Slot[] = [];
+  for (let rank = 0; rank < count; rank++)
+    slots.push({ round, rank, author: ((round + rank) % n) as Author });
+  return slots;
 }

@@ -3,6 +3,7 @@ import {
   bigEndian,
   concatBytes,
   type Digest,
+  defined,
   fromHex,
   limits,
   type PublicKey,
@@ -22,6 +23,8 @@ export interface RegisterView {
     readonly end: string;
     readonly reverse?: boolean;
   }): Iterable<readonly [string, Uint8Array]>;
+  /** The keys of a range, in ascending order. */
+  keys(range: { readonly start: string; readonly end: string }): readonly string[];
 }
 
 /** Changes to the store, applied together or not at all; `undefined` removes a key. */
@@ -39,6 +42,11 @@ export const registerKeys = {
   from: (prefix: string): string => `r/${prefix}`,
   newest: (name: string): string => `r/${name}!c`,
   old: (name: string, { n, client }: Timestamp): string => `r/${name}!o${padded(n)}${client}`,
+  /** All older records of a name lie between these keys. */
+  past: (name: string): { start: string; end: string } => ({
+    start: `r/${name}!o`,
+    end: `r/${name}!p`,
+  }),
   open: (name: string, client: PublicKey): string => `p/${name}!${client}`,
   /** After all records of a name. */
   after: (name: string): string => `r/${name}!~`,
@@ -135,11 +143,8 @@ export class Shelf {
 
   /** Encoded older records, as many as are kept, the latest first. */
   *past(name: string): Iterable<Uint8Array> {
-    for (const [, stored] of this.#old(name)) yield wireIn(stored);
-  }
-
-  #old(name: string): Iterable<readonly [string, Uint8Array]> {
-    return this.#view.range({ start: `r/${name}!o`, end: `r/${name}!p`, reverse: true });
+    for (const [, stored] of this.#view.range({ ...registerKeys.past(name), reverse: true }))
+      yield wireIn(stored);
   }
 
   /** Head of the client's last proposal for a name. */
@@ -178,15 +183,16 @@ export class Shelf {
 
   #keepOld(name: string, stored: Uint8Array): void {
     const { at } = headIn(stored);
-    if (this.#get(registerKeys.old(name, at)) !== undefined) return;
-    const others = [...this.#old(name)];
-    const [lastKey, last] = others.at(-1) ?? [];
-    if (lastKey !== undefined && last !== undefined && others.length >= limits.registerPastMax) {
-      const { at: oldest } = headIn(last);
+    const key = registerKeys.old(name, at);
+    const others = this.#view.keys(registerKeys.past(name));
+    if (others.includes(key)) return;
+    const [firstKey] = others;
+    if (firstKey !== undefined && others.length >= limits.registerPastMax) {
+      const { at: oldest } = headIn(defined(this.#get(firstKey), "a listed record"));
       if (!isLater(at, oldest)) return;
-      this.#put(lastKey, oldest.client, undefined);
+      this.#put(firstKey, oldest.client, undefined);
     }
-    this.#put(registerKeys.old(name, at), at.client, stored);
+    this.#put(key, at.client, stored);
   }
 
   /** Writes one entry and charges it to `client`. The replaced entry was charged to `before`. */

@@ -98,6 +98,8 @@ export interface StateStore {
     readonly reverse?: boolean;
     readonly limit?: number;
   }): Iterable<readonly [string, Uint8Array]>;
+  /** The keys of a range, in ascending order. No value is read. */
+  keys(range: { readonly start: string; readonly end: string }): readonly string[];
   /** Resolves when everything written so far is durable. */
   flushed(): Promise<void>;
   /** Takes a snapshot. Nothing may be written until it resolves. */

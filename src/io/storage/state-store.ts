@@ -165,6 +165,14 @@ export class LmdbStateStore implements StateStore {
     }
   }
 
+  keys({ start, end }: { readonly start: string; readonly end: string }): readonly string[] {
+    const keys = new Set(this.#database.getKeys({ start, end }));
+    for (const [key, value] of this.#unwritten({ start, end }))
+      if (bytesOf(value) === undefined) keys.delete(key);
+      else keys.add(key);
+    return [...keys].sort();
+  }
+
   /** Merges stored and uncommitted entries in key order. The latter win; a removed key has the value `undefined`. */
   *#merged(range: {
     readonly start: string;
