@@ -1258,13 +1258,13 @@ export const mutants = [
     says: "all that is pipelined is worked on at once",
   },
   {
-    file: "app/replication/content.js",
+    file: "app/replication/blob-fetcher.js",
     find: "while (missing.size > 0 && !this.isStopped && isWanted())",
     put: "while (missing.size > 0 && !this.isStopped)",
     says: "content is looked for that nobody wants",
   },
   {
-    file: "app/replication/content.js",
+    file: "app/replication/blob-fetcher.js",
     find: "missing = await this.#missing(missing);",
     put: "",
     says: "what a publisher brings is not noticed",

@@ -37,8 +37,19 @@ const files = [large, ...small].map((bytes, i) => {
 const list = encodeChanges({ tree: "t", baseHeight: 0, changes: files });
 const ref = { digest: changesDigest(list), bytes: list.length };
 
-/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece. */
-type Kind = "honest" | "silent" | "corrupt" | "stingy";
+/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece; `slow` sends parts barely fast enough. */
+type Kind = "honest" | "silent" | "corrupt" | "stingy" | "slow";
+
+/** Sends 80 kB a second. */
+function sendSlowly(response: ServerResponse, bytes: Uint8Array): void {
+  let at = 0;
+  const timer = setInterval(() => {
+    response.write(bytes.subarray(at, at + 8000));
+    at += 8000;
+    if (at >= bytes.length) response.end();
+  }, 100);
+  response.once("close", () => clearInterval(timer));
+}
 
 describe("fetching an update from several sources", () => {
   const servers: Server[] = [];
@@ -84,7 +95,8 @@ describe("fetching an update from several sources", () => {
       if (pathname.endsWith("/chunks")) return void response.end(listOf(await blobs.read(digest)));
       if (pathname.endsWith("/part")) {
         const [start = 0, end = 0] = (searchParams.get("bytes") ?? "").split("-").map(Number);
-        return void response.end(corrupted((await blobs.read(digest)).subarray(start, end)));
+        const part = corrupted((await blobs.read(digest)).subarray(start, end));
+        return kind === "slow" ? sendSlowly(response, part) : void response.end(part);
       }
       const { digests = [] } = JSON.parse(Buffer.concat(body).toString()) as { digests?: Digest[] };
       for (const one of digests) {
@@ -249,6 +261,11 @@ describe("fetching an update from several sources", () => {
   test("every honest source delivers a share", async () => {
     const { from } = await fetched(["honest", "honest", "honest"]);
     assert.equal(from, 3);
+  });
+
+  test("a source that sends just fast enough does not hold up the others", async () => {
+    const { seconds } = await fetched(["slow", "honest"]);
+    assert.ok(seconds < 20, `${seconds} s, and one of its parts takes 26`);
   });
 
   test("sources that do not deliver what they offer delay the update only briefly", async () => {

@@ -49,7 +49,7 @@ test("an early fetch from a cheater neither delays nor spoils the one from an ho
   assert.equal(await blobs.partialSize(blob.digest, `shortsize${blob.size}`), 0);
   content.early(hanging.url, { ...blob, by: "hanging" }, 60_000).catch(() => undefined);
   await once(hanging.server, "request");
-  await content.fetch(honest.url, blob, 60_000);
+  await content.fetch(honest.url, blob, { patienceMs: 60_000 });
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -62,7 +62,7 @@ test("the same source is not asked twice", async (t) => {
   const { blobs, content } = host();
   await Promise.all([
     content.early(url, { ...blob, by: "p" }, 5000),
-    content.fetch(url, blob, 5000),
+    content.fetch(url, blob, { patienceMs: 5000 }),
   ]);
   assert.deepEqual([blobs.has(blob.digest), asked], [true, 1]);
 });
@@ -76,7 +76,7 @@ test("nobody waits for an early fetch of another size", { timeout: 20_000 }, asy
   const { blobs, content } = host();
   content.early(url, { ...blob, size: 2 ** 40, by: "p" }, 60_000).catch(() => undefined);
   await once(server, "request");
-  await content.fetch(url, blob, 60_000);
+  await content.fetch(url, blob, { patienceMs: 60_000 });
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -88,7 +88,7 @@ test("an early fetch that fails says nothing about the source", async (t) => {
   });
   const { blobs, content } = host();
   const early = assert.rejects(content.early(url, { ...blob, by: "p" }, 5000));
-  await Promise.all([early, content.fetch(url, blob, 5000)]);
+  await Promise.all([early, content.fetch(url, blob, { patienceMs: 5000 })]);
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -98,7 +98,10 @@ test("a source that was too slow for an early fetch gets no second turn", async 
   const put = t.mock.method(blobs, "putLarge", () =>
     Promise.reject(new CodedError("TOO_SLOW", "")),
   );
-  const both = [content.early(url, { ...blob, by: "p" }, 5000), content.fetch(url, blob, 5000)];
+  const both = [
+    content.early(url, { ...blob, by: "p" }, 5000),
+    content.fetch(url, blob, { patienceMs: 5000 }),
+  ];
   await Promise.all(both.map((one) => assert.rejects(one, { code: "TOO_SLOW" })));
   assert.equal(put.mock.callCount(), 1);
 });
@@ -107,7 +110,7 @@ test("a source cannot skip bytes by a range that nobody asked for", async (t) =>
   const { url } = await sourceOf(t, (_, response) => void response.writeHead(206).end(bytes));
   const { blobs, content } = host();
   await blobs.putPart({ digest: blob.digest, offset: 0 }, [Buffer.alloc(blob.size + 1)]);
-  await content.fetch(url, blob, 5000);
+  await content.fetch(url, blob, { patienceMs: 5000 });
   assert.ok(blobs.has(blob.digest));
 });
 

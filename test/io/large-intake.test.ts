@@ -99,7 +99,7 @@ describe("a new version of a stored blob", () => {
     };
     const [log, { signal }] = [{ debug: () => undefined } as never, new AbortController()];
     const fetcher = new LargeContent({ blobs, log, signal, onBytes });
-    await fetcher.fetch(source, { ...blob, base: whole.digest }, 20_000);
+    await fetcher.fetch(source, { ...blob, base: whole.digest }, { patienceMs: 20_000 });
     assert.ok(next.equals(await blobs.read(blob.digest)));
     return { bytes, hasCompared: lend.mock.callCount() > 0, tells: blobs.spliceOf(blob.digest) };
   }

@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { afterEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fill, steadily } from "../../src/app/client/large-blob.ts";
+import { fill } from "../../src/app/client/large-blob.ts";
+import { stallMs, steadily } from "../../src/app/http/index.ts";
 import { LargeContent } from "../../src/app/replication/large-content.ts";
 import { limits } from "../../src/core/base/index.ts";
 import type { BlobStore } from "../../src/io/ports/index.ts";
@@ -47,7 +48,7 @@ describe("a blob of the largest size", () => {
     const log = { debug: silent, info: silent, warn: silent, error: silent };
     const { signal } = new AbortController();
     const content = new LargeContent({ blobs, log, onBytes: silent, signal });
-    await content.fetch(await open(), { ...blob, base: undefined }, 1000);
+    await content.fetch(await open(), { ...blob, base: undefined }, { patienceMs: 1000 });
     assert.equal(text, "abc");
   });
 });
@@ -63,7 +64,7 @@ test("a download that is too slow is aborted, whatever is left to send", async (
   }
   let bytes = 0;
   const read = async (): Promise<void> => {
-    for await (const piece of steadily(dripping())) {
+    for await (const piece of steadily(dripping(), { leadMs: stallMs })) {
       bytes += piece.length;
       // The time that the reader takes does not count.
       nowMs += 60_000;

@@ -3,10 +3,12 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
+import v8 from "node:v8";
 import fc from "fast-check";
 import { SimBlobStore } from "../../sim/index.ts";
 import { additionsOf, rootOfLeaves } from "../../src/app/client/local-root.ts";
 import { ChangeLists } from "../../src/app/replication/index.ts";
+import { steerHeapGrowth } from "../../src/cli/heap-growth.ts";
 import type { Digest } from "../../src/core/base/index.ts";
 import { sha256Text } from "../../src/core/crypto/index.ts";
 import { DirectoryStore, differences, EncodedChanges } from "../../src/core/mirror/index.ts";
@@ -43,6 +45,24 @@ test("a large change list displaces other large ones that are not in use", async
   assert.ok(isKept("used"));
   keep("new", 2_000_000);
   assert.deepEqual(["idle", "used", "small", "new"].map(isKept), [false, true, true, true]);
+});
+
+test("a heap is collected early while it is large, and a writer's late while it is small", (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  let oldMiB = 0;
+  const spaceOf = (name: string, mib: number) => ({ space_name: name, space_used_size: mib << 20 });
+  t.mock.method(v8, "getHeapSpaceStatistics", () => [
+    spaceOf("new_space", 16),
+    spaceOf("old_space", oldMiB),
+  ]);
+  const set = t.mock.method(v8, "setFlagsFromString", () => undefined);
+  steerHeapGrowth({ role: "writer" });
+  const percents = [18, 60, 70, 40, 18].map((mib) => {
+    oldMiB = mib;
+    t.mock.timers.tick(1000);
+    return set.mock.calls.at(-1)?.arguments[0]?.split("=")[1];
+  });
+  assert.deepEqual(percents, ["200", "200", "40", "40", "200"]);
 });
 
 test("a large heap is collected long before it has grown fourfold", whenAll, async () => {

@@ -73,6 +73,18 @@ const stories: readonly Story[] = [
     steps: ["other writers fetch while an upload goes on"],
   },
   {
+    says: "a writer offers all content, and drips it",
+    consensus: "dag",
+    lie: "drip",
+    steps: ["every host has an update soon", "every host has an update soon"],
+  },
+  {
+    says: "a writer sends wrong parts, and misstates where a file has changed",
+    consensus: "dag",
+    lie: "corrupt",
+    steps: ["every host has an update soon", "a large file grows a little"],
+  },
+  {
     says: "a split right after the end of an epoch",
     consensus: "dag",
     steps: ["publish", "end the epoch", "split the network"],

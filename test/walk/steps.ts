@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Appender } from "../../src/app/client/index.ts";
 import type { Prng } from "../../src/core/base/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
+import { until } from "../support/until.ts";
 import { accidents } from "./accidents.ts";
 import { buckets } from "./buckets.ts";
 import { embargoes } from "./embargoes.ts";
@@ -12,7 +13,7 @@ import { members } from "./members.ts";
 import type { Operation } from "./operation.ts";
 import { splits } from "./split.ts";
 import { strangers } from "./strangers.ts";
-import { sameText, type World } from "./world.ts";
+import { sameText, statusOf, type World } from "./world.ts";
 
 const publisherOf = ({ net }: World): readonly string[] => ["--key", net.publisherKey];
 
@@ -27,6 +28,23 @@ async function appendWith(world: World, callers: number, random: Prng): Promise<
       assert.ok(place !== undefined && !world.model.log.has(place.index), "an index is given once");
       world.model.log.set(place.index, text);
     }),
+  );
+}
+
+/** Time within which an update must be at every honest host, whatever a liar sends it, milliseconds. */
+const soonMs = 20_000;
+
+async function reachesAll(world: World): Promise<void> {
+  const honest = world.hosts.filter(
+    ({ name, isRunning }) => isRunning && !world.model.liars.has(name),
+  );
+  const heights = async (): Promise<readonly number[]> =>
+    (await Promise.all(honest.map(({ url }) => statusOf(url)))).map((one) => one?.height ?? 0);
+  const newest = Math.max(...(await heights()));
+  await until(
+    async () => Math.min(...(await heights())) >= newest,
+    soonMs,
+    "every host has the update",
   );
 }
 
@@ -111,6 +129,25 @@ export const operations = {
       );
       // Else every later step would read them again.
       await publish(1);
+    },
+  },
+  "every host has an update soon": {
+    weight: 2,
+    isSteady: true,
+    when: ({ stopped, wrongClocks }) => stopped.size + wrongClocks.size === 0,
+    run: async (world, random) => {
+      // Large enough to be fetched in parts. The second round replaces it, or every later step would read it again.
+      for (const bytes of [5 * 2 ** 20, 1]) {
+        const files = new Map(
+          [..."abcde"].map((name, i) => [
+            name,
+            `${random.next()}`.padEnd(i === 0 ? bytes : 1000, name),
+          ]),
+        );
+        await world.type("publish", await world.tree(files), "soon", ...publisherOf(world));
+        world.model.files.set("soon", files);
+        await reachesAll(world);
+      }
     },
   },
   "append from five callers": { weight: 6, run: (world, random) => appendWith(world, 5, random) },

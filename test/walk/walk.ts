@@ -11,7 +11,7 @@ import { compareRegisters } from "./registers.ts";
 import { drawSteps, operationOf, type WalkStep } from "./steps.ts";
 import { type Ground, type Setting, sameText, World } from "./world.ts";
 
-const lies = ["corrupt", "stale", "withhold", "forget"] as const;
+const lies = ["corrupt", "stale", "withhold", "forget", "drip"] as const;
 
 /** Time within which everything acknowledged must be readable, milliseconds. */
 const readableMs = 10_000;

@@ -52,10 +52,10 @@ const shortAnswer = 16;
 
 /**
  * Makes a host flip a bit in all content, batches and messages that it serves, sign receipts for the content, and answer
- * challenges wrongly.
+ * challenges wrongly. It offers all pieces, and misstates where a file has changed.
  */
 export function corrupted(host: Served, signer: Pick<Signer, "sign">): Served {
-  const { blobs, possession, network } = host;
+  const { blobs, neighbours, possession, network } = offeringAll(host);
   const digestOfLie = async (content: Digest): Promise<Digest> => {
     const hash = createHash("sha256");
     for await (const piece of flipped(blobs.stream(content, 0, blobs.size(content) ?? 0)))
@@ -74,6 +74,16 @@ export function corrupted(host: Served, signer: Pick<Signer, "sign">): Served {
     blobs: over(blobs, {
       stream: (...range) => flipped(blobs.stream(...range)),
       lend: (...range) => flipped(blobs.lend(...range)),
+      spliceOf: (digest) => {
+        const truth = blobs.spliceOf?.(digest);
+        return truth && { ...truth, prefix: truth.suffix, suffix: truth.prefix };
+      },
+    }),
+    neighbours: over(neighbours, {
+      part: (...range) => {
+        const read = neighbours.part(...range);
+        return read && ((room) => flipped(read(room)));
+      },
     }),
     possession: over(possession, {
       receipt: async (claim) => {
@@ -92,6 +102,12 @@ export function corrupted(host: Served, signer: Pick<Signer, "sign">): Served {
       },
     }),
   });
+}
+
+/** Makes a host offer its neighbours every piece of an update that they ask for, whether it has it or not. */
+export function offeringAll(host: Served): Served {
+  const offers: Served["neighbours"]["offers"] = (_, __, wanted) => Promise.resolve(wanted);
+  return over(host, { neighbours: over(host.neighbours, { offers }) });
 }
 
 /** Makes a host serve the state before the newest one as the newest. */

@@ -4,7 +4,8 @@ import { type Outside, outside } from "../../src/app/node/index.ts";
 import { Ed25519Verifier, type Signer } from "../../src/core/crypto/index.ts";
 import { dagConfigOf } from "../../src/core/dag/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
-import { corrupted, hiding, lying, stale, twoFaced } from "./gateway.ts";
+import { dripping } from "./dripping.ts";
+import { corrupted, hiding, lying, offeringAll, stale, twoFaced } from "./gateway.ts";
 import { keysIn } from "./keys.ts";
 import { type Bend, equivocating, withholding } from "./links.ts";
 import { reopening } from "./openings.ts";
@@ -29,6 +30,8 @@ export async function lyingOutside(kind: LieKind, directory: string): Promise<Ou
       const signer = await keyOf("node");
       return { ...outside, openGateway: lying(openGateway, (host) => corrupted(host, signer)) };
     }
+    case "drip":
+      return { ...outside, openGateway: dripping(lying(openGateway, offeringAll)) };
     case "stale":
       return { ...outside, openGateway: lying(openGateway, stale) };
     case "withhold":

@@ -15,9 +15,17 @@ import { type WireFault, Wires } from "./wires.ts";
  * How a host lies. `corrupt`: it changes files, batches and messages that it serves. `stale`: it shows an older state as
  * the newest. `withhold`: it denies half of all files, and sends its blocks to one writer only. `equivocate`: it tells
  * clients and writers different things. `forget`: as a writer, it keeps registers from new writers. `reopen`:
- * as the first of four writers that run PBFT, it shows one of the others a second opening of each view.
+ * as the first of four writers that run PBFT, it shows one of the others a second opening of each view. `drip`: it offers
+ * all content, and sends it a byte at a time.
  */
-export type HostFault = "corrupt" | "stale" | "withhold" | "equivocate" | "forget" | "reopen";
+export type HostFault =
+  | "corrupt"
+  | "stale"
+  | "withhold"
+  | "equivocate"
+  | "forget"
+  | "reopen"
+  | "drip";
 
 /** What a test network consists of. */
 export interface TestNetworkOptions {

@@ -38,7 +38,6 @@ export {
   StaleError,
 } from "./high-water.ts";
 export { type HeldFile, holdersOf } from "./holders.ts";
-export { steadily, transferMs } from "./large-blob.ts";
 export { LocalTreeError } from "./local-error.ts";
 export { type LocalLeaf, scanDirectory, scanFile } from "./local-tree.ts";
 export { AbsentError, MirrorClient } from "./mirror-client.ts";

@@ -1,33 +1,6 @@
 import type { Hash } from "node:crypto";
-import { CodedError, type Digest } from "../../core/base/index.ts";
-import { ask, ServerError, stallMs } from "../http/index.ts";
-
-/** Minimum transfer rate (64 kB/s). A slower server is replaced. */
-export const leastBytesPerMs = 64;
-
-/** Milliseconds that a server may take to send this many bytes. `pace` is the slowest rate, bytes per millisecond. */
-export function transferMs(bytes: number, pace = leastBytesPerMs): number {
-  return Math.ceil(stallMs + bytes / pace);
-}
-
-/**
- * Passes on a body. Throws TOO_SLOW as soon as its server is slower than {@link transferMs} allows for the bytes so far.
- * The time that the reader takes does not count.
- */
-export async function* steadily(
-  body: AsyncIterable<Uint8Array>,
-  pace = leastBytesPerMs,
-): AsyncGenerator<Uint8Array> {
-  let [bytes, waitedMs, askedMs] = [0, 0, performance.now()];
-  for await (const piece of body) {
-    bytes += piece.length;
-    waitedMs += performance.now() - askedMs;
-    if (waitedMs > transferMs(bytes, pace))
-      throw new CodedError("TOO_SLOW", `only ${bytes} bytes within ${Math.round(waitedMs)} ms`);
-    yield piece;
-    askedMs = performance.now();
-  }
-}
+import type { Digest } from "../../core/base/index.ts";
+import { ask, ServerError, stallMs, steadily } from "../http/index.ts";
 
 /** Destination of a large blob. `hash` returns the hash state over the bytes already written. */
 export interface BlobSink {
@@ -52,7 +25,7 @@ export async function fill(
     body.destroy();
     return "ignored the Range header";
   }
-  for await (const piece of steadily(body, pace)) {
+  for await (const piece of steadily(body, { leadMs: stallMs, pace })) {
     at += piece.length;
     if (at > blob.size) return "sent more bytes than the file has";
     hash.update(piece);

@@ -1,7 +1,6 @@
 import { CodedError, type Result } from "../../core/base/index.ts";
-import { Avoided, askMany, InOrder, ServerError, stallMs } from "../http/index.ts";
+import { Avoided, askMany, InOrder, leastBytesPerMs, ServerError, stallMs } from "../http/index.ts";
 import { ForkError, StaleError } from "./high-water.ts";
-import { leastBytesPerMs } from "./large-blob.ts";
 
 /** An answer of a server that does not verify. */
 export interface Lie {

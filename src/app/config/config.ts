@@ -11,7 +11,15 @@ import { type Tables, withEnvironment } from "./environment.ts";
 import { addresses, endpoint, milliseconds, rounds, size, url } from "./values.ts";
 
 /** Ways in which a host can lie, for exercises. */
-export const lieKinds = ["corrupt", "stale", "equivocate", "withhold", "forget", "reopen"] as const;
+export const lieKinds = [
+  "corrupt",
+  "stale",
+  "equivocate",
+  "withhold",
+  "forget",
+  "reopen",
+  "drip",
+] as const;
 
 /** The settings of a host, as its file has them. */
 export const schema = v.strictObject({

@@ -277,7 +277,9 @@ async function fetchLarge(
   const content = new LargeContent(by);
   for (const server of servers) {
     // If this server fails, the next one may have the blob.
-    await content.fetch(server, { ...blob, base: undefined }, stallMs).catch(() => undefined);
+    await content
+      .fetch(server, { ...blob, base: undefined }, { patienceMs: stallMs })
+      .catch(() => undefined);
     if (blobs.has(blob.digest)) return true;
   }
   return false;

@@ -1,5 +1,6 @@
 import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import { type Answer, exchange } from "./exchange.ts";
+import { steadily } from "./steady.ts";
 
 /** A server answered with an error, or not with what was requested. */
 export class ServerError extends Error {
@@ -33,6 +34,8 @@ export interface Ask {
   readonly patienceMs?: number;
   /** Milliseconds until the whole answer must have arrived. Default: twice the patience. {@link ask} ignores it. */
   readonly deadlineMs?: number;
+  /** Bytes per millisecond. The body may lag behind that by the patience, and no more. {@link ask} ignores it. */
+  readonly pace?: number;
   readonly signal?: AbortSignal;
   /** Default: every server may be in a private network. Needed where strangers choose URLs. */
   readonly reach?: Reach | undefined;
@@ -120,22 +123,46 @@ export async function askPieces(
   max: number,
   options: Ask = {},
 ): Promise<readonly Uint8Array[]> {
-  const ms = options.deadlineMs ?? 2 * (options.patienceMs ?? stallMs);
-  const stop = stopWith(options.signal);
+  const stop = stopWithin(
+    options.deadlineMs ?? 2 * (options.patienceMs ?? stallMs),
+    options.signal,
+  );
+  try {
+    const { body } = await ask(url, { ...options, signal: stop.signal });
+    return await piecesOf(paced(body, options), max, url);
+  } catch (error) {
+    throw stop.causeOf(error);
+  } finally {
+    stop.end();
+  }
+}
+
+/** Like {@link stopWith}, and aborts with TOO_SLOW after `ms` milliseconds. */
+function stopWithin(
+  ms: number,
+  signal: AbortSignal | undefined,
+): { readonly signal: AbortSignal; causeOf(error: unknown): unknown; end(): void } {
+  const stop = stopWith(signal);
   const timer = setTimeout(
     () => stop.abort(new CodedError("TOO_SLOW", `no complete answer within ${ms} ms`)),
     ms,
   );
-  try {
-    const { body } = await ask(url, { ...options, signal: stop.signal });
-    return await piecesOf(body, max, url);
-  } catch (error) {
+  return {
+    signal: stop.signal,
     // An aborted request says only that it was aborted.
-    throw stop.signal.reason instanceof CodedError ? stop.signal.reason : error;
-  } finally {
-    clearTimeout(timer);
-    stop.end();
-  }
+    causeOf: (error) => (stop.signal.reason instanceof CodedError ? stop.signal.reason : error),
+    end: () => {
+      clearTimeout(timer);
+      stop.end();
+    },
+  };
+}
+
+function paced(
+  body: AsyncIterable<Uint8Array>,
+  { pace, patienceMs = stallMs }: Ask,
+): AsyncIterable<Uint8Array> {
+  return pace === undefined ? body : steadily(body, { leadMs: patienceMs, pace });
 }
 
 /**
@@ -305,29 +332,30 @@ export async function* askBulk(
   base: string,
   kind: "blobs" | "nodes",
   digests: ReadonlySet<Digest>,
-  options: Pick<Ask, "patienceMs" | "deadlineMs" | "reach"> = {},
+  options: Pick<Ask, "patienceMs" | "deadlineMs" | "pace" | "signal" | "reach"> = {},
 ): AsyncGenerator<BulkItem> {
   const { patienceMs = stallMs, deadlineMs = 8 * stallMs, reach } = options;
   const url = `${base}/.smalti/v1/${kind}`;
-  const deadline = AbortSignal.timeout(deadlineMs);
+  const stop = stopWithin(deadlineMs, options.signal);
   try {
     const { body } = await ask(url, {
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ digests: [...digests] }),
       ...{ patienceMs, reach },
-      signal: deadline,
+      signal: stop.signal,
     });
     yield* askedOnly(
-      readBulk(body, kind === "blobs" ? limits.packedBlobBytesMax : limits.requestBytesMax),
+      readBulk(
+        paced(body, options),
+        kind === "blobs" ? limits.packedBlobBytesMax : limits.requestBytesMax,
+      ),
       { url, digests },
     );
   } catch (error) {
-    // An aborted request says only that it was aborted.
-    if (!deadline.aborted) throw error;
-    throw new CodedError("TOO_SLOW", `no complete answer within ${deadlineMs} ms`, {
-      cause: error,
-    });
+    throw stop.causeOf(error);
+  } finally {
+    stop.end();
   }
 }
 

@@ -3,9 +3,10 @@ import { LRUCache } from "lru-cache";
 import { type Digest, equalBytes, limits } from "../../core/base/index.ts";
 import { chunksDigest } from "../../core/mirror/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
-import { ChunkSums, transferMs } from "../client/index.ts";
-import { askBytes, askPieces, free, type Reach } from "../http/index.ts";
+import { ChunkSums } from "../client/index.ts";
+import { askBytes, askPieces, free, leastBytesPerMs, type Reach } from "../http/index.ts";
 import type { Part, Parted } from "./pieces.ts";
+import type { Patience } from "./wanted.ts";
 
 const chunk = limits.blobChunkBytes;
 /** Name of the unfinished files that arrive in parts. Those that arrive from start to end are separate. */
@@ -168,16 +169,16 @@ export class ArrivingBlobs {
   async bring(
     source: string,
     { blob, start, end }: Part,
-    { base, patienceMs }: { readonly base: Digest | undefined; readonly patienceMs: number },
+    { base, ...patience }: { readonly base: Digest | undefined } & Patience,
   ): Promise<number> {
-    const arriving = await this.#open(source, blob, { base, patienceMs });
+    const arriving = await this.#open(source, blob, { base, ...patience });
     const lacking = arriving?.lacking(start, end);
     if (arriving === undefined || lacking === undefined) return 0;
     const [from, to] = lacking;
     const { digest } = blob;
     const url = `${source}/.smalti/v1/blobs/${digest}/part?bytes=${from}-${to}`;
-    const deadlineMs = patienceMs + transferMs(to - from);
-    const asked = { patienceMs, deadlineMs, reach: this.#reach };
+    const deadlineMs = 2 * patience.patienceMs + (to - from) / leastBytesPerMs;
+    const asked = { ...patience, deadlineMs, pace: leastBytesPerMs, reach: this.#reach };
     const pieces = await askPieces(url, to - from, asked);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     if (bytes !== to - from || !arriving.isRight(from, ...pieces))
@@ -216,11 +217,11 @@ export class ArrivingBlobs {
   async #open(
     source: string,
     blob: Parted,
-    { base, patienceMs }: { readonly base: Digest | undefined; readonly patienceMs: number },
+    { base, ...patience }: { readonly base: Digest | undefined } & Patience,
   ): Promise<Arriving | undefined> {
     const opened = this.#opened(blob);
     if (opened !== undefined) return opened;
-    const list = await this.#listFrom(source, blob, patienceMs);
+    const list = await this.#listFrom(source, blob, patience);
     if (list === undefined) return undefined;
     const name = claimOf(blob);
     const meanwhile = this.#opened(blob);
@@ -239,13 +240,13 @@ export class ArrivingBlobs {
   async #listFrom(
     source: string,
     blob: Parted,
-    patienceMs: number,
+    patience: Patience,
   ): Promise<Uint8Array | undefined> {
     const { digest, size, chunks } = blob;
     if (this.#untrue.get(claimOf(blob))?.has(source) === true) return undefined;
     const bytes = 32 * Math.ceil(size / chunk);
     const url = `${source}/.smalti/v1/blobs/${digest}/chunks`;
-    const list = new Uint8Array(await askBytes(url, bytes, { patienceMs, reach: this.#reach }));
+    const list = new Uint8Array(await askBytes(url, bytes, { ...patience, reach: this.#reach }));
     if (list.length === bytes && chunksDigest(list) === chunks) return list;
     this.#onOtherList(claimOf(blob), source);
     return undefined;

@@ -5,6 +5,7 @@ import { type Holder, rarestFirst } from "../../core/broadcast/index.ts";
 import { Avoided, askBytes, type Reach } from "../http/index.ts";
 import type { ArrivingBlobs } from "./arriving-blobs.ts";
 import { hasBit, type Part, type Parted, type Piece, setBit, shareOf, weightOf } from "./pieces.ts";
+import { sideBySide } from "./side-by-side.ts";
 
 /** Sources asked for offers in one round. Each round asks others. */
 const askedAtOnce = 4;
@@ -39,10 +40,16 @@ export interface Together {
   /** Missing blobs. A blob that arrives is removed. */
   readonly missing: Map<Digest, number>;
   /** Fetches whole blobs from a source, as far as it has them. Returns false if the source failed. */
-  readonly fetch: (source: string, wanted: Map<Digest, number>) => Promise<boolean>;
+  readonly fetch: (
+    source: string,
+    wanted: Map<Digest, number>,
+    signal: AbortSignal,
+  ) => Promise<boolean>;
   /** Fetches a part of a large blob. Returns false if the source failed. */
-  readonly fetchPart: (source: string, part: Part) => Promise<boolean>;
+  readonly fetchPart: (source: string, part: Part, signal: AbortSignal) => Promise<boolean>;
   readonly isOver: () => boolean;
+  /** Ends all transfers. */
+  readonly signal?: AbortSignal;
 }
 
 /** A missing piece: its number in the update, and its weight. */
@@ -97,14 +104,28 @@ export class ContentSwarm {
         round - (failedIn.get(source) ?? Number.NEGATIVE_INFINITY) <= doubtedRounds;
       const holders = await this.#holders(changes, wanted, { share, isDoubted });
       const plan = rarestFirst(wanted, holders, { random: this.#random, room: roomBytes });
-      await Promise.all(
-        [...plan].map(async ([source, asked]) => {
-          const pieces = asked.map((piece) => of.pieces[piece] as Piece);
-          if (await this.#fetchFrom(source, pieces, of)) failedIn.delete(source);
-          else failedIn.set(source, round);
-        }),
-      );
+      for (const source of plan.keys()) failedIn.set(source, round);
+      for (const source of await this.#fetchAll(plan, of)) failedIn.delete(source);
     }
+  }
+
+  /** Fetches from all sources of a round. Returns those that delivered all their pieces. */
+  async #fetchAll(
+    plan: Iterable<readonly [source: string, pieces: readonly number[]]>,
+    of: Together,
+  ): Promise<readonly string[]> {
+    const good: string[] = [];
+    const transfers = Array.from(plan, ([source, asked]) => {
+      const pieces = asked.map((piece) => of.pieces[piece] as Piece);
+      const run = async (signal: AbortSignal): Promise<boolean> => {
+        const isGood = await this.#fetchFrom(source, pieces, { ...of, signal });
+        if (isGood) good.push(source);
+        return isGood;
+      };
+      return { weight: pieces.reduce((sum, piece) => sum + weightOf(piece), 0), run };
+    });
+    await sideBySide(transfers, of.signal);
+    return good;
   }
 
   /** Returns the missing pieces, and completes large blobs of which all parts have arrived. */
@@ -134,13 +155,13 @@ export class ContentSwarm {
   async #fetchFrom(
     source: string,
     pieces: readonly Piece[],
-    { fetch, fetchPart }: Together,
+    { fetch, fetchPart, signal }: Required<Together>,
   ): Promise<boolean> {
     const whole = pieces.filter(({ part }) => part === undefined);
     const wanted = new Map(whole.map(({ digest, size }) => [digest, size]));
-    let isGood = whole.length === 0 || ((await fetch(source, wanted)) && wanted.size === 0);
+    let isGood = whole.length === 0 || ((await fetch(source, wanted, signal)) && wanted.size === 0);
     for (const { part } of pieces)
-      if (isGood && part !== undefined) isGood = await fetchPart(source, part);
+      if (isGood && part !== undefined) isGood = await fetchPart(source, part, signal);
     if (isGood) this.#avoided.delivered(source);
     else this.#avoided.failed(source);
     return isGood;

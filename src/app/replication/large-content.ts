@@ -2,10 +2,11 @@ import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { CodedError, type Digest } from "../../core/base/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
-import { askSums, overlapOf, type ReadLocal, statedOverlap, steadily } from "../client/index.ts";
-import { ask, lent, type Reach, ServerError } from "../http/index.ts";
+import { askSums, overlapOf, type ReadLocal, statedOverlap } from "../client/index.ts";
+import { ask, lent, type Reach, ServerError, steadily } from "../http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { putSpliced } from "./splice-blob.ts";
+import type { Patience } from "./wanted.ts";
 
 /** A change of more bytes is worth fetching from several sources at once. */
 const closeBytes = 4 * 1024 * 1024;
@@ -20,10 +21,9 @@ interface Large {
 }
 
 /** Bytes of a blob from `start` to `end`, exclusive. */
-interface Part {
+interface Part extends Patience {
   readonly start: number;
   readonly end: number;
-  readonly patienceMs?: number;
 }
 
 const nameOf = (source: string, { digest, size }: Omit<Large, "base">): string =>
@@ -60,12 +60,12 @@ export class LargeContent {
   }
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
-  async fetch(source: string, blob: Large, patienceMs: number): Promise<void> {
+  async fetch(source: string, blob: Large, patience: Patience): Promise<void> {
     await this.#early.get(nameOf(source, blob))?.catch((error: unknown) => {
       // A source that drips would take as long again.
       if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
     });
-    return this.#alone(blob.digest, () => this.#load(source, blob, patienceMs));
+    return this.#alone(blob.digest, () => this.#load(source, blob, patience));
   }
 
   /**
@@ -85,7 +85,7 @@ export class LargeContent {
     const own = { ...blob, base: undefined, by: `${blob.by}size${blob.size}` };
     const load = async (): Promise<void> => {
       try {
-        await this.#load(source, own, patienceMs);
+        await this.#load(source, own, { patienceMs });
       } finally {
         await this.#blobs.removePartial(own);
       }
@@ -96,11 +96,11 @@ export class LargeContent {
   }
 
   /** Fetches a blob only if the source has all of it, and it differs little from its base. */
-  fetchIfClose(source: string, blob: Large, patienceMs: number): Promise<void> {
+  fetchIfClose(source: string, blob: Large, patience: Patience): Promise<void> {
     const { digest, base } = blob;
     if (base === undefined) return Promise.resolve();
     return this.#alone(digest, async () => {
-      const how = { base, patienceMs, changedMax: closeBytes };
+      const how = { ...patience, base, changedMax: closeBytes };
       await this.#fetchChanged(source, blob, how).catch((error: unknown) => {
         if (!(error instanceof ServerError) || error.status !== 404) throw error;
       });
@@ -115,20 +115,20 @@ export class LargeContent {
     await coming;
   }
 
-  async #load(source: string, blob: Large, patienceMs: number): Promise<void> {
+  async #load(source: string, blob: Large, patience: Patience): Promise<void> {
     const { base, ...whole } = blob;
     const { digest, size, by } = whole;
     const offset = await this.#blobs.partialSize(digest, by);
     if (
       offset === 0 &&
       base !== undefined &&
-      (await this.#fetchChanged(source, blob, { base, patienceMs }))
+      (await this.#fetchChanged(source, blob, { ...patience, base }))
     )
       return;
-    const part = { start: offset, end: size, patienceMs };
+    const part = { ...patience, start: offset, end: size };
     const { body, from } = await this.#bytesFrom(source, blob, part);
     await this.#intake
-      .putLarge({ ...whole, offset: from }, steadily(lent(body)))
+      .putLarge({ ...whole, offset: from }, steadily(lent(body), { leadMs: patience.patienceMs }))
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
   }
@@ -143,11 +143,11 @@ export class LargeContent {
     { digest, size }: { readonly digest: Digest; readonly size: number },
     {
       base,
-      patienceMs,
       changedMax = size - 1,
-    }: { readonly base: Digest; readonly patienceMs: number; readonly changedMax?: number },
+      ...patience
+    }: { readonly base: Digest; readonly changedMax?: number } & Patience,
   ): Promise<boolean> {
-    const asked = { patienceMs, signal: this.#signal, reach: this.#reach };
+    const asked = { signal: this.#signal, ...patience, reach: this.#reach };
     const [sums, baseSize] = [await askSums(source, digest, asked), this.#blobs.size(base)];
     if (sums?.size !== size || baseSize === undefined) return false;
     const { prefix, suffix } =
@@ -157,11 +157,16 @@ export class LargeContent {
     const end = size - suffix;
     const middle =
       end > prefix
-        ? (await this.#bytesFrom(source, { digest, size }, { start: prefix, end, patienceMs })).body
+        ? (await this.#bytesFrom(source, { digest, size }, { ...patience, start: prefix, end }))
+            .body
         : Readable.from([]);
     try {
       const splice = { digest: base, prefix, suffix };
-      await putSpliced(this.#blobs, { digest, size, offset: 0, splice }, steadily(middle));
+      await putSpliced(
+        this.#blobs,
+        { digest, size, offset: 0, splice },
+        steadily(middle, { leadMs: patience.patienceMs }),
+      );
       this.#onBytes(source, end - prefix);
       return true;
     } catch (error) {
@@ -180,15 +185,14 @@ export class LargeContent {
   async #bytesFrom(
     source: string,
     { digest, size }: { readonly digest: Digest; readonly size: number },
-    { start, end, patienceMs }: Part,
+    { start, end, patienceMs, signal = this.#signal }: Part,
   ): Promise<{ readonly body: IncomingMessage; readonly from: number }> {
     const isPart = (start > 0 && start < size) || end < size;
     const headers: Record<string, string> = isPart ? { range: `bytes=${start}-${end - 1}` } : {};
     const { body, statusCode } = await ask(`${source}/.smalti/blob/sha256/${digest}`, {
       headers,
-      signal: this.#signal,
+      ...{ patienceMs, signal },
       reach: this.#reach,
-      ...(patienceMs === undefined ? {} : { patienceMs }),
     });
     return { body, from: isPart && statusCode === 206 ? start : 0 };
   }

@@ -1,15 +1,16 @@
 import type { Digest } from "../../core/base/index.ts";
 import type { BlobStore } from "../../io/ports/index.ts";
-import { askBulk, groupsOf, type Reach } from "../http/index.ts";
-import { checkSize } from "./wanted.ts";
+import { askBulk, groupsOf, leastBytesPerMs, type Reach, stallMs } from "../http/index.ts";
+import { checkSize, isOwnFault, type Patience } from "./wanted.ts";
 
 const bulkCount = 512;
 const bulkParallel = 3;
 const storeBatchBytes = 4 * 1024 * 1024;
+/** Least pace once no faster source is left. Unlike a large blob, a small one cannot be continued where it broke off. */
+const patientBytesPerMs = 2;
 
-interface SmallFetch {
+interface SmallFetch extends Patience {
   readonly missing: Map<Digest, number>;
-  readonly patienceMs: number;
 }
 
 /** Fetches small blobs, many in one request. */
@@ -34,32 +35,39 @@ export class SmallContent {
     const work = async (): Promise<void> => {
       for (const group of groups) await this.#fetchGroup(source, group, fetch);
     };
-    await Promise.all(Array.from({ length: bulkParallel }, work));
+    const ended = await Promise.allSettled(Array.from({ length: bulkParallel }, work));
+    const failures = ended.flatMap((one) => (one.status === "rejected" ? [one.reason] : []));
+    if (failures.length > 0) throw failures.find(isOwnFault) ?? failures[0];
   }
 
   async #fetchGroup(
     source: string,
     digests: ReadonlySet<Digest>,
-    { missing, patienceMs }: SmallFetch,
+    { missing, ...patience }: SmallFetch,
   ): Promise<void> {
     let batch: { digest: Digest; bytes: Uint8Array }[] = [];
     let bytes = 0;
     const store = async (): Promise<void> => {
-      await this.#blobs.putSmall(batch);
-      for (const { digest, bytes: content } of batch) {
+      const whole = batch;
+      [batch, bytes] = [[], 0];
+      await this.#blobs.putSmall(whole);
+      for (const { digest, bytes: content } of whole) {
         checkSize(digest, content.length, missing.get(digest) ?? content.length);
         missing.delete(digest);
       }
-      batch = [];
-      bytes = 0;
     };
-    const asked = { patienceMs, reach: this.#reach };
-    for await (const item of askBulk(source, "blobs", digests, asked)) {
-      batch.push(item);
-      bytes += item.bytes.length;
-      this.#onBytes(source, item.bytes.length);
-      if (bytes >= storeBatchBytes) await store();
+    const pace = patience.patienceMs < stallMs ? leastBytesPerMs : patientBytesPerMs;
+    const asked = { ...patience, pace, reach: this.#reach };
+    try {
+      for await (const item of askBulk(source, "blobs", digests, asked)) {
+        batch.push(item);
+        bytes += item.bytes.length;
+        this.#onBytes(source, item.bytes.length);
+        if (bytes >= storeBatchBytes) await store();
+      }
+    } finally {
+      // Also what a source sent before it failed: on a slow line, no answer may ever be complete.
+      if (batch.length > 0) await store();
     }
-    await store();
   }
 }

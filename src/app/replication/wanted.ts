@@ -1,5 +1,6 @@
 import { type Digest, limits, type Steps } from "../../core/base/index.ts";
 import type { ChangeList } from "../../core/mirror/index.ts";
+import { StorageError } from "../../io/ports/index.ts";
 import type { Piece } from "./pieces.ts";
 
 /** Digest of a blob → digest of a stored one that probably shares most of its bytes. */
@@ -91,4 +92,17 @@ export function basesOf(changes: ChangeList, before: Before): Bases {
     if (old !== undefined && old !== leaf.digest) bases.set(leaf.digest, old);
   }
   return bases;
+}
+
+/** How long to wait for a source. */
+export interface Patience {
+  /** For so many milliseconds it may be silent, or lag behind the least pace. */
+  readonly patienceMs: number;
+  /** Ends the transfer. */
+  readonly signal?: AbortSignal;
+}
+
+/** Whether an error of a transfer is not the fault of its source, so that another one would not help. */
+export function isOwnFault(error: unknown): boolean {
+  return error instanceof StorageError || error instanceof WrongSizeError;
 }

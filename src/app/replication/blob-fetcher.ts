@@ -1,0 +1,294 @@
+import { setMaxListeners } from "node:events";
+import { type Digest, limits, Prng } from "../../core/base/index.ts";
+import { BlobError, type BlobStore, StorageError } from "../../io/ports/index.ts";
+import { twoAtOnce } from "../client/index.ts";
+import { Avoided, ServerError, stallMs } from "../http/index.ts";
+import { runInSlices } from "../pace/index.ts";
+import type { Log } from "../telemetry/index.ts";
+import { ArrivingBlobs } from "./arriving-blobs.ts";
+import { type ContentSources, ContentSwarm } from "./content-swarm.ts";
+import { LargeContent } from "./large-content.ts";
+import { missingBlobs } from "./missing-blobs.ts";
+import { SmallContent } from "./small-content.ts";
+import {
+  type Bases,
+  checkSize,
+  fruitlessMax,
+  givingUp,
+  isOwnFault,
+  isWorthIt,
+  noBases,
+  type Patience,
+  type Wanted,
+} from "./wanted.ts";
+
+/** What to fetch from a source. */
+interface Fetch extends Patience {
+  readonly missing: Map<Digest, number>;
+  readonly bases: Bases;
+}
+
+/** Time-out after which a silent source is skipped in favour of others, milliseconds. */
+const shortPatienceMs = 700;
+/** The same while hosts fetch an update together. */
+const togetherPatienceMs = 3000;
+/** For how long a silent source is asked only after the others, milliseconds. */
+const lateMs = { firstMs: 1000, longestMs: 30_000 };
+
+/** Near sources are asked alone until so many rounds in a row have each brought less than a `share` of what was missing. */
+const poor = { rounds: 2, share: 1 / 16 };
+const retryMs = { first: 200, longest: 5000 };
+
+/** Where blobs come from, and where they go. */
+export interface FetcherParts {
+  readonly blobs: BlobStore;
+  readonly sources: () => readonly string[];
+  readonly intake?: Pick<BlobStore, "putLarge">;
+  readonly log: Log;
+  readonly onBytes: (source: string, bytes: number) => void;
+  /** Hosts that fetch the same content; `undefined` to fetch from the sources only. */
+  readonly together?: ContentSources | undefined;
+}
+
+/** Fetches blobs by digest from any source. It stores only bytes that match their digest. */
+export class BlobFetcher {
+  readonly #blobs: BlobStore;
+  readonly #sources: () => readonly string[];
+  readonly #log: Log;
+  readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
+  readonly #small: SmallContent;
+  readonly #large: LargeContent;
+  /** Sources that were silent, and are asked only after the others. */
+  readonly #late = new Avoided(lateMs);
+  readonly #stop = new AbortController();
+  readonly #onBytes: (source: string, bytes: number) => void;
+
+  readonly #swarm: ContentSwarm | undefined;
+  /** Large blobs that arrive in parts. Others can fetch these parts already. */
+  readonly arriving: ArrivingBlobs;
+
+  constructor(options: FetcherParts) {
+    // Each transfer and each pause adds a listener.
+    setMaxListeners(0, this.#stop.signal);
+    this.#blobs = options.blobs;
+    this.#sources = options.sources;
+    this.#log = options.log;
+    this.#onBytes = options.onBytes;
+    const reach = options.together?.reach;
+    this.arriving = new ArrivingBlobs(options.blobs, reach);
+    this.#swarm = options.together && new ContentSwarm(options.together, this.arriving);
+    this.#small = new SmallContent({ ...options, reach });
+    this.#large = new LargeContent({ ...options, reach, signal: this.#stop.signal });
+  }
+
+  stop(): void {
+    this.#stop.abort();
+  }
+
+  get isStopped(): boolean {
+    return this.#stop.signal.aborted;
+  }
+
+  /** Asks one source once for a large blob of an update that is not ordered yet. Returns whether it is stored then. */
+  async early(
+    source: string,
+    blob: { readonly digest: Digest; readonly size: number; readonly by: string },
+  ): Promise<boolean> {
+    try {
+      if (blob.size > limits.packedBlobBytesMax)
+        await this.#large.early(source, blob, togetherPatienceMs);
+    } catch (error) {
+      if (error instanceof StorageError) throw error;
+      // The publisher may have lied as well as the source.
+      this.#log.debug({ source, reason: String(error) }, "content: an early fetch failed");
+    }
+    return this.#blobs.has(blob.digest);
+  }
+
+  /** Fetches all of `wanted`: from the hinted source first, then from the others in random order. */
+  async fetch(
+    wanted: Iterable<readonly [Digest, number]>,
+    { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
+  ): Promise<void> {
+    let [backoff, fruitless, poorRounds] = [retryMs.first, 0, 0];
+    let missing = await this.#missing(wanted);
+    if (update !== undefined) {
+      await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
+      await this.#fetchTogether(update, { missing, bases, isWanted });
+    }
+    while (missing.size > 0 && !this.isStopped && isWanted()) {
+      const before = missing.size;
+      const sources = this.#order(hint, poorRounds);
+      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless });
+      poorRounds = before - missing.size < poor.share * before ? poorRounds + 1 : 0;
+      backoff = fruitless === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
+      if (missing.size === 0) return;
+      await this.#sleep(backoff);
+      // A publisher may have uploaded some of it in the meantime.
+      missing = await this.#missing(missing);
+    }
+  }
+
+  /** Asks the sources once. Returns the number of consecutive rounds without progress. */
+  async #askOnce(
+    missing: Map<Digest, number>,
+    {
+      sources,
+      bases,
+      needOf,
+      fruitless,
+    }: {
+      readonly sources: readonly string[];
+      readonly bases: Bases;
+      readonly needOf: NonNullable<Wanted["needOf"]>;
+      readonly fruitless: number;
+    },
+  ): Promise<number> {
+    await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless)));
+    const before = missing.size;
+    const by = fruitless < fruitlessMax ? bases : noBases;
+    const areAll = this.#sources().every((source) => sources.includes(source));
+    const haveAnswered = await this.#askAll(missing, sources, { bases: by, areAll });
+    if (missing.size < before) return 0;
+    // No source has the rest, so blobs that are wanted only if some source has them are given up.
+    if (haveAnswered && areAll)
+      await runInSlices(givingUp(missing, (digest) => needOf(digest) !== "yes"));
+    return fruitless + 1;
+  }
+
+  /** Fetches as much as possible together with other hosts that want the same. */
+  async #fetchTogether(
+    { changes, pieces }: NonNullable<Wanted["update"]>,
+    of: {
+      readonly missing: Map<Digest, number>;
+      readonly bases: Bases;
+      readonly isWanted: () => boolean;
+    },
+  ): Promise<void> {
+    const { missing, bases, isWanted } = of;
+    const compared = new Map<Digest, Promise<void>>();
+    await this.#swarm?.run(changes, {
+      ...{ pieces, missing },
+      isOver: () => this.isStopped || !isWanted(),
+      signal: this.#stop.signal,
+      fetch: async (source, some, signal) => {
+        const asked = [...some.keys()];
+        const by = { missing: some, bases, patienceMs: togetherPatienceMs, signal };
+        const isGood = await this.#fetchFrom(source, by);
+        for (const digest of asked) if (!some.has(digest)) missing.delete(digest);
+        return isGood;
+      },
+      fetchPart: async (source, part, signal) => {
+        const { digest, size } = part.blob;
+        const by = { base: bases.get(digest), patienceMs: togetherPatienceMs, signal };
+        // Once for each blob: a small change is fetched and stored as such.
+        const blob = { digest, size, base: by.base };
+        const comparing =
+          compared.get(digest) ??
+          this.#large
+            .fetchIfClose(source, blob, by)
+            .catch((error) => this.#onFailure(source, error, 1));
+        compared.set(digest, comparing);
+        await comparing;
+        if (this.#blobs.size(digest) === size) {
+          missing.delete(digest);
+          return true;
+        }
+        const bringing = this.arriving.bring(source, part, by);
+        const bytes = await bringing.catch((error) => this.#onFailure(source, error, 1));
+        if (bytes !== undefined) this.#onBytes(source, bytes);
+        return bytes !== undefined;
+      },
+    });
+  }
+
+  /**
+   * Asks the sources in order with a short time-out, and skips those that are silent or slow. If something is still
+   * missing and no other source is left, it asks the skipped ones again, patiently. Returns whether all sources answered.
+   */
+  async #askAll(
+    missing: Map<Digest, number>,
+    sources: readonly string[],
+    { bases, areAll }: { readonly bases: Bases; readonly areAll: boolean },
+  ): Promise<boolean> {
+    const isOver = (): boolean => missing.size === 0 || this.isStopped;
+    let haveAnswered = true;
+    for (const source of sources) {
+      if (isOver()) return false;
+      if (this.#late.has(source)) continue;
+      const by = { missing, bases, patienceMs: shortPatienceMs };
+      haveAnswered = (await this.#fetchFrom(source, by)) && haveAnswered;
+    }
+    const late = sources.filter((source) => this.#late.has(source));
+    if (!areAll) return false;
+    for (const source of late) {
+      if (isOver()) return false;
+      await this.#fetchFrom(source, { missing, bases, patienceMs: stallMs });
+    }
+    return haveAnswered && late.length === 0;
+  }
+
+  async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {
+    const { missing, mismatch } = await runInSlices(missingBlobs(this.#blobs, wanted));
+    if (mismatch !== undefined) checkSize(mismatch.digest, mismatch.stored, mismatch.said);
+    return missing;
+  }
+
+  /** The sources to ask, in order. In the first rounds near ones spare the sources that every host knows. */
+  #order(hint: string | undefined, poorRounds: number): readonly string[] {
+    const near = this.#swarm?.near ?? [];
+    const isNearEnough = near.length > 0 && poorRounds < poor.rounds;
+    const others = isNearEnough ? [] : this.#random.shuffled(this.#sources());
+    return [...new Set([...(hint === undefined ? [] : [hint]), ...near, ...others])];
+  }
+
+  #sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const done = (): void => {
+        clearTimeout(timer);
+        this.#stop.signal.removeEventListener("abort", done);
+        resolve();
+      };
+      const timer = setTimeout(done, ms * (0.5 + Math.random()));
+      this.#stop.signal.addEventListener("abort", done);
+    });
+  }
+
+  /**
+   * Fetches what a source has, and removes it from `missing` once it is durable. Returns true if the source lacks the
+   * rest.
+   */
+  async #fetchFrom(source: string, fetch: Fetch): Promise<boolean> {
+    const { missing, bases, ...patience } = fetch;
+    const small: Digest[] = [];
+    for (const [digest, size] of missing) if (size <= limits.packedBlobBytesMax) small.push(digest);
+    try {
+      await this.#small.fetch(source, small, { missing, ...patience });
+      const large = [...missing].filter(([, size]) => size > limits.packedBlobBytesMax);
+      await twoAtOnce(large, async ([digest, size]) => {
+        const blob = { digest, size, base: bases.get(digest) };
+        await this.#large.fetch(source, blob, patience);
+        if (this.#blobs.size(digest) === size) missing.delete(digest);
+      });
+      this.#late.delivered(source);
+      return true;
+    } catch (error) {
+      this.#onFailure(source, error, missing.size);
+      return error instanceof ServerError && error.status === 404;
+    }
+  }
+
+  /** Records a source's failure. Rethrows errors that are not the source's fault. */
+  #onFailure(source: string, error: unknown, missing: number): undefined {
+    if (isOwnFault(error)) throw error;
+    if (isSilence(error)) this.#late.failed(source);
+    if (error instanceof BlobError)
+      this.#log.warn({ source, reason: error.message }, "content: wrong bytes");
+    this.#log.debug({ source, missing, reason: String(error) }, "content: source failed");
+  }
+}
+
+/** Whether the source gave no answer, or stopped in the middle of one. */
+function isSilence(error: unknown): boolean {
+  return !(error instanceof ServerError) && !(error instanceof BlobError);
+}

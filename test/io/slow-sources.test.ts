@@ -1,0 +1,149 @@
+import assert from "node:assert/strict";
+import { createServer, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { json } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { SimBlobStore } from "../../sim/index.ts";
+import { bulkHead } from "../../src/app/http/index.ts";
+import { BlobFetcher } from "../../src/app/replication/blob-fetcher.ts";
+import { sideBySide } from "../../src/app/replication/side-by-side.ts";
+import type { Digest } from "../../src/core/base/index.ts";
+import { bytesOf, digestOf } from "../support/blob-rules.ts";
+
+/** Runs transfers of [weight, duration, success] in simulated time. Returns when each was aborted, if it was. */
+async function cutAt(
+  t: TestContext,
+  plans: readonly (readonly [weight: number, ms: number, isGood?: boolean])[],
+): Promise<readonly (number | undefined)[]> {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  const cut: (number | undefined)[] = plans.map(() => undefined);
+  const transfers = plans.map(([weight, ms, isGood = true], i) => ({
+    weight,
+    run: (signal: AbortSignal) =>
+      new Promise<boolean>((done) => {
+        signal.onabort = () => {
+          cut[i] = nowMs;
+          done(false);
+        };
+        setTimeout(() => {
+          signal.onabort = null;
+          done(isGood);
+        }, ms);
+      }),
+  }));
+  let isOver = false;
+  void sideBySide(transfers, undefined).then(() => {
+    isOver = true;
+  });
+  while (!isOver) {
+    nowMs += 100;
+    t.mock.timers.tick(100);
+    await turn();
+  }
+  return cut;
+}
+
+const races = [
+  [
+    "a transfer that is far slower than another one is aborted",
+    [
+      [10, 100],
+      [10, 60_000],
+    ],
+    [undefined, 3800],
+  ],
+  [
+    "one that brings more has more time",
+    [
+      [10, 100],
+      [100, 60_000],
+      [100, 10_000],
+    ],
+    [undefined, 11_000, undefined],
+  ],
+  [
+    "one that brings less has no less time",
+    [
+      [100, 1000],
+      [1, 60_000],
+    ],
+    [undefined, 11_000],
+  ],
+  [
+    "on a slow line, nothing is aborted",
+    [
+      [10, 50_000],
+      [10, 90_000],
+    ],
+    [undefined, undefined],
+  ],
+  [
+    "a source that fails at once sets no pace",
+    [
+      [10, 100, false],
+      [10, 60_000],
+    ],
+    [undefined, undefined],
+  ],
+] as const;
+for (const [name, plans, expected] of races)
+  test(name, async (t) => assert.deepEqual(await cutAt(t, plans), expected));
+
+const small = new Map(
+  Array.from({ length: 40 }, (_, i) => bytesOf(i, 100)).map((bytes) => [digestOf(bytes), bytes]),
+);
+const wanted = new Map([...small].map(([digest, bytes]) => [digest, bytes.length]));
+
+/** Starts a source of {@link small}. It sends so many of the blobs asked for, and then ends or drips. */
+async function sourceOf(t: TestContext, most: number, then: "ends" | "drips") {
+  const asked: number[] = [];
+  const drip = (response: ServerResponse): void => {
+    response.write(bulkHead(digestOf(bytesOf(0, 1)), 100_000));
+    const timer = setInterval(() => response.write("."), 50);
+    response.once("close", () => clearInterval(timer));
+  };
+  const server = createServer(async (request, response) => {
+    const { digests } = (await json(request)) as { digests: Digest[] };
+    asked.push(digests.length);
+    for (const digest of digests.slice(0, most))
+      response.write(Buffer.concat([bulkHead(digest, 100), small.get(digest) ?? Buffer.alloc(0)]));
+    if (then === "ends") response.end();
+    else drip(response);
+  });
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+  t.after(() => server.close().closeAllConnections());
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, asked };
+}
+
+async function fetchFrom(near: string, writer: string): Promise<void> {
+  const blobs = new SimBlobStore();
+  const quiet = { warn: () => undefined, debug: () => undefined } as never;
+  await new BlobFetcher({
+    ...{ blobs, log: quiet, sources: () => [writer], onBytes: () => undefined },
+    together: { near: () => [near], anchors: () => [writer] },
+  }).fetch(wanted, {});
+  assert.ok([...small.keys()].every((digest) => blobs.has(digest)));
+}
+
+test("a neighbour that drips is left for a writer, and what it sent is kept", {
+  timeout: 14_000,
+}, async (t) => {
+  const [near, writer] = [await sourceOf(t, 1, "drips"), await sourceOf(t, 40, "ends")];
+  await fetchFrom(near.url, writer.url);
+  assert.deepEqual(writer.asked, [40 - near.asked.length]);
+});
+
+test("a neighbour that gives one blob at a time is not the only source for long", async (t) => {
+  const [near, writer] = [await sourceOf(t, 1, "ends"), await sourceOf(t, 40, "ends")];
+  await fetchFrom(near.url, writer.url);
+  assert.deepEqual([near.asked, writer.asked], [[40, 39, 38], [37]]);
+});
+
+test("a neighbour that gives a good part at a time spares the writers", async (t) => {
+  const [near, writer] = [await sourceOf(t, 10, "ends"), await sourceOf(t, 40, "ends")];
+  await fetchFrom(near.url, writer.url);
+  assert.deepEqual(writer.asked, []);
+});
