@@ -3,12 +3,14 @@ import { createHash } from "node:crypto";
 import { afterEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fill } from "../../src/app/client/large-blob.ts";
-import { stallMs, steadily } from "../../src/app/http/index.ts";
+import { steadily } from "../../src/app/http/index.ts";
 import { LargeContent } from "../../src/app/replication/large-content.ts";
 import { limits } from "../../src/core/base/index.ts";
 import type { BlobStore } from "../../src/io/ports/index.ts";
 import { digestOf } from "../support/evidence-cast.ts";
 import { Servers } from "../support/served-heads.ts";
+
+const pace = { bytesPerMs: 64, lagMs: 15_000 };
 
 const servers = new Servers();
 afterEach(() => servers.close());
@@ -31,7 +33,7 @@ describe("a blob of the largest size", () => {
       write: async (piece: Uint8Array) => void written.push(piece),
       reset: async () => undefined,
     };
-    await assert.rejects(fill(await open(), blob, { sink, hash }), { code: "CUT_SHORT" });
+    await assert.rejects(fill(await open(), blob, { sink, hash, pace }), { code: "CUT_SHORT" });
     assert.equal(Buffer.concat(written).toString(), "abc");
   });
 
@@ -64,7 +66,7 @@ test("a download that is too slow is aborted, whatever is left to send", async (
   }
   let bytes = 0;
   const read = async (): Promise<void> => {
-    for await (const piece of steadily(dripping(), { leadMs: stallMs })) {
+    for await (const piece of steadily(dripping(), pace)) {
       bytes += piece.length;
       // The time that the reader takes does not count.
       nowMs += 60_000;

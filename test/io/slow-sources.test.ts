@@ -5,6 +5,7 @@ import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { SimBlobStore } from "../../sim/index.ts";
+import { ContentClient } from "../../src/app/client/content-client.ts";
 import { bulkHead } from "../../src/app/http/index.ts";
 import { BlobFetcher } from "../../src/app/replication/blob-fetcher.ts";
 import { sideBySide } from "../../src/app/replication/side-by-side.ts";
@@ -146,4 +147,15 @@ test("a neighbour that gives a good part at a time spares the writers", async (t
   const [near, writer] = [await sourceOf(t, 10, "ends"), await sourceOf(t, 40, "ends")];
   await fetchFrom(near.url, writer.url);
   assert.deepEqual(writer.asked, []);
+});
+
+test("a client leaves a server that drips for the next one", { timeout: 14_000 }, async (t) => {
+  const sources = [await sourceOf(t, 1, "drips"), await sourceOf(t, 40, "ends")];
+  const client = new ContentClient({ servers: sources.map(({ url }) => url) });
+  for await (const { digest, bytes } of client.smallBlobs(small.keys()))
+    assert.equal(digestOf(bytes), digest);
+  assert.deepEqual(
+    sources.map(({ asked }) => asked),
+    [[40], [39]],
+  );
 });

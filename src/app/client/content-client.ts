@@ -1,6 +1,6 @@
 import { type Digest, equalBytes, limits, type Result } from "../../core/base/index.ts";
 import { chunksDigest, type Leaf } from "../../core/mirror/index.ts";
-import { askBytes, type BulkItem, ServerError } from "../http/index.ts";
+import { askBytes, type BulkItem, ServerError, stallMs } from "../http/index.ts";
 import { ChunkSums } from "./chunk-sums.ts";
 import { fetchBulk } from "./fetch-bulk.ts";
 import { isBlob } from "./is-blob.ts";
@@ -84,9 +84,9 @@ export class ContentClient {
     return this.pool.first<Uint8Array>(`a part of ${file.digest.slice(0, 16)}…`, async (server) => {
       const url = `${server}/.smalti/blob/sha256/${file.digest}`;
       const headers = { range: `bytes=${start}-${end - 1}` };
-      const { patienceMs } = this.pool;
+      const { patienceMs, haste: pace } = this.pool;
       const deadlineMs = this.pool.msFor(end - start);
-      const bytes = await askBytes(url, end - start, { headers, patienceMs, deadlineMs });
+      const bytes = await askBytes(url, end - start, { headers, patienceMs, deadlineMs, pace });
       if (bytes.length < end - start)
         throw new ServerError(url, 200, "CUT_SHORT", `only ${bytes.length} bytes came`);
       if (areChunks(bytes, list.subarray(32 * first))) return { ok: true, value: bytes };
@@ -155,7 +155,8 @@ export class ContentClient {
     sink: BlobSink,
   ): Promise<string | undefined> {
     const hash = await sink.hash();
-    const fault = await fill(server, blob, { sink, hash, pace: this.pool.pace });
+    const pace = this.pool.haste ?? { bytesPerMs: this.pool.pace, lagMs: stallMs };
+    const fault = await fill(server, blob, { sink, hash, pace });
     if (fault !== undefined || hash.digest("hex") === blob.digest) return fault;
     return `blob ${blob.digest.slice(0, 16)}… has the wrong content`;
   }

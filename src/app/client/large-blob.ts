@@ -1,6 +1,6 @@
 import type { Hash } from "node:crypto";
 import type { Digest } from "../../core/base/index.ts";
-import { ask, ServerError, stallMs, steadily } from "../http/index.ts";
+import { ask, type Pace, ServerError, steadily } from "../http/index.ts";
 
 /** Destination of a large blob. `hash` returns the hash state over the bytes already written. */
 export interface BlobSink {
@@ -14,7 +14,7 @@ export interface BlobSink {
 export async function fill(
   server: string,
   blob: { readonly digest: Digest; readonly size: number },
-  { sink, hash, pace }: { readonly sink: BlobSink; readonly hash: Hash; readonly pace?: number },
+  { sink, hash, pace }: { readonly sink: BlobSink; readonly hash: Hash; readonly pace: Pace },
 ): Promise<string | undefined> {
   let at = await sink.offset();
   if (at >= blob.size) return undefined;
@@ -25,7 +25,7 @@ export async function fill(
     body.destroy();
     return "ignored the Range header";
   }
-  for await (const piece of steadily(body, { leadMs: stallMs, pace })) {
+  for await (const piece of steadily(body, pace)) {
     at += piece.length;
     if (at > blob.size) return "sent more bytes than the file has";
     hash.update(piece);

@@ -1,5 +1,13 @@
 import { CodedError, type Result } from "../../core/base/index.ts";
-import { Avoided, askMany, InOrder, leastBytesPerMs, ServerError, stallMs } from "../http/index.ts";
+import {
+  Avoided,
+  askMany,
+  InOrder,
+  leastBytesPerMs,
+  type Pace,
+  ServerError,
+  stallMs,
+} from "../http/index.ts";
 import { ForkError, StaleError } from "./high-water.ts";
 
 /** An answer of a server that does not verify. */
@@ -34,6 +42,7 @@ const failedMs = 30_000;
  * was slower, or failed: then the line is slow, and waiting is better than nothing.
  */
 const paces = [leastBytesPerMs, 16, 4, 1] as const;
+const haste: Pace = { bytesPerMs: leastBytesPerMs, lagMs: 1000 };
 /** Milliseconds after which the first pace is tried again. A server that was too slow is ranked last for as long. */
 const patientMs = 600_000;
 
@@ -110,6 +119,11 @@ export class ServerPool {
   /** Slowest transfer for which a server is not given up, bytes per millisecond. */
   get pace(): number {
     return paces[this.#step] ?? leastBytesPerMs;
+  }
+
+  /** The pace for a long answer while another server may be faster; `undefined` if there is none, or all were slow. */
+  get haste(): Pace | undefined {
+    return this.servers.length > 1 && this.#step === 0 ? haste : undefined;
   }
 
   /** Milliseconds that a server may take for an answer of this length. */

@@ -1,6 +1,6 @@
 import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import { type Answer, exchange } from "./exchange.ts";
-import { steadily } from "./steady.ts";
+import { type Pace, steadily } from "./steady.ts";
 
 /** A server answered with an error, or not with what was requested. */
 export class ServerError extends Error {
@@ -34,8 +34,8 @@ export interface Ask {
   readonly patienceMs?: number;
   /** Milliseconds until the whole answer must have arrived. Default: twice the patience. {@link ask} ignores it. */
   readonly deadlineMs?: number;
-  /** Bytes per millisecond. The body may lag behind that by the patience, and no more. {@link ask} ignores it. */
-  readonly pace?: number;
+  /** Ends an answer that drips long before its deadline. {@link ask} ignores it. */
+  readonly pace?: Pace | undefined;
   readonly signal?: AbortSignal;
   /** Default: every server may be in a private network. Needed where strangers choose URLs. */
   readonly reach?: Reach | undefined;
@@ -158,11 +158,8 @@ function stopWithin(
   };
 }
 
-function paced(
-  body: AsyncIterable<Uint8Array>,
-  { pace, patienceMs = stallMs }: Ask,
-): AsyncIterable<Uint8Array> {
-  return pace === undefined ? body : steadily(body, { leadMs: patienceMs, pace });
+function paced(body: AsyncIterable<Uint8Array>, { pace }: Ask): AsyncIterable<Uint8Array> {
+  return pace === undefined ? body : steadily(body, pace);
 }
 
 /**

@@ -6,7 +6,7 @@ import { BlobError, type BlobStore } from "../../io/ports/index.ts";
 import { ChunkSums } from "../client/index.ts";
 import { askBytes, askPieces, free, leastBytesPerMs, type Reach } from "../http/index.ts";
 import type { Part, Parted } from "./pieces.ts";
-import type { Patience } from "./wanted.ts";
+import { type Patience, paceOf } from "./wanted.ts";
 
 const chunk = limits.blobChunkBytes;
 /** Name of the unfinished files that arrive in parts. Those that arrive from start to end are separate. */
@@ -178,7 +178,7 @@ export class ArrivingBlobs {
     const { digest } = blob;
     const url = `${source}/.smalti/v1/blobs/${digest}/part?bytes=${from}-${to}`;
     const deadlineMs = 2 * patience.patienceMs + (to - from) / leastBytesPerMs;
-    const asked = { ...patience, deadlineMs, pace: leastBytesPerMs, reach: this.#reach };
+    const asked = { ...patience, deadlineMs, pace: paceOf(patience), reach: this.#reach };
     const pieces = await askPieces(url, to - from, asked);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     if (bytes !== to - from || !arriving.isRight(from, ...pieces))

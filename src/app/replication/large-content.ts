@@ -6,7 +6,7 @@ import { askSums, overlapOf, type ReadLocal, statedOverlap } from "../client/ind
 import { ask, lent, type Reach, ServerError, steadily } from "../http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { putSpliced } from "./splice-blob.ts";
-import type { Patience } from "./wanted.ts";
+import { type Patience, paceOf } from "./wanted.ts";
 
 /** A change of more bytes is worth fetching from several sources at once. */
 const closeBytes = 4 * 1024 * 1024;
@@ -128,7 +128,7 @@ export class LargeContent {
     const part = { ...patience, start: offset, end: size };
     const { body, from } = await this.#bytesFrom(source, blob, part);
     await this.#intake
-      .putLarge({ ...whole, offset: from }, steadily(lent(body), { leadMs: patience.patienceMs }))
+      .putLarge({ ...whole, offset: from }, steadily(lent(body), paceOf(patience)))
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
   }
@@ -165,7 +165,7 @@ export class LargeContent {
       await putSpliced(
         this.#blobs,
         { digest, size, offset: 0, splice },
-        steadily(middle, { leadMs: patience.patienceMs }),
+        steadily(middle, paceOf(patience)),
       );
       this.#onBytes(source, end - prefix);
       return true;

@@ -1,6 +1,7 @@
 import { type Digest, limits, type Steps } from "../../core/base/index.ts";
 import type { ChangeList } from "../../core/mirror/index.ts";
 import { StorageError } from "../../io/ports/index.ts";
+import { leastBytesPerMs, type Pace } from "../http/index.ts";
 import type { Piece } from "./pieces.ts";
 
 /** Digest of a blob → digest of a stored one that probably shares most of its bytes. */
@@ -100,6 +101,11 @@ export interface Patience {
   readonly patienceMs: number;
   /** Ends the transfer. */
   readonly signal?: AbortSignal;
+}
+
+/** The pace that a source must keep. */
+export function paceOf({ patienceMs }: Patience): Pace {
+  return { bytesPerMs: leastBytesPerMs, lagMs: patienceMs };
 }
 
 /** Whether an error of a transfer is not the fault of its source, so that another one would not help. */
