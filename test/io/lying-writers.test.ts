@@ -154,7 +154,7 @@ test("an upload fails if the writer keeps asking for the same content", async ()
   try {
     const changes = new Uint8Array(7);
     const upload = new Upload({ update, changes, files, bases: new Map(), onProgress: undefined });
-    await assert.rejects(upload.to(writer), { code: "INCOMPLETE" });
+    await assert.rejects(upload.to(writer, new AbortController()), { code: "INCOMPLETE" });
     assert.equal(lists, 3);
   } finally {
     await rm(directory, { recursive: true, force: true });

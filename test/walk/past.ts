@@ -79,6 +79,12 @@ const stories: readonly Story[] = [
     steps: ["every host has an update soon", "every host has an update soon"],
   },
   {
+    says: "the writer that takes the upload drips it to the others",
+    consensus: "pbft",
+    lie: "drip",
+    steps: ["every host has an update soon"],
+  },
+  {
     says: "a writer sends wrong parts, and misstates where a file has changed",
     consensus: "dag",
     lie: "corrupt",

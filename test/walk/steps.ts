@@ -31,8 +31,8 @@ async function appendWith(world: World, callers: number, random: Prng): Promise<
   );
 }
 
-/** Time within which an update must be at every honest host, whatever a liar sends it, milliseconds. */
-const soonMs = 20_000;
+/** Time within which an update must be published, and then at every honest host, whatever a liar does, milliseconds. */
+const soonMs = 14_000;
 
 async function reachesAll(world: World): Promise<void> {
   const honest = world.hosts.filter(
@@ -144,7 +144,9 @@ export const operations = {
             `${random.next()}`.padEnd(i === 0 ? bytes : 1000, name),
           ]),
         );
+        const startedMs = performance.now();
         await world.type("publish", await world.tree(files), "soon", ...publisherOf(world));
+        assert.ok(performance.now() < startedMs + soonMs, "no writer holds up a publisher");
         world.model.files.set("soon", files);
         await reachesAll(world);
       }

@@ -53,7 +53,9 @@ export async function certifiedPolicy(
     const head = await headOf(client);
     if (head === undefined) return undefined;
     try {
-      const { answer } = await askAny(servers, (server, signal) =>
+      // One that kept the client waiting for the state comes last.
+      const inOrder = client.standings.map(({ url }) => url);
+      const { answer } = await askAny(inOrder, (server, signal) =>
         policyAt(server, { certified: head.policy, network: trust.network }, signal),
       );
       return answer;

@@ -71,13 +71,21 @@ export interface Published {
   readonly uploadedBytes: number;
 }
 
+type Settled = Omit<Published, "uploadedBytes">;
+
 const waitS = 20;
 /** Milliseconds between two requests, in case a writer ignores `wait`. */
 const settlePauseMs = 100;
 
 /**
- * Publishes changes through the first of `writers` that accepts them. If that writer fails, the same signed update goes
- * through the next one. Resolves once the change is published and certified, and its receipt is verified.
+ * A writer is late once the receipt takes `times` as long as it took to hand the update over, and `leastMs` milliseconds
+ * more. It may be keeping the update or its content from the others.
+ */
+const late = { times: 4, leastMs: 3000 };
+
+/**
+ * Publishes changes through the first of `writers` that accepts them. If that writer fails or is late, the same signed
+ * update goes through the next one. Resolves once the change is published and certified, and its receipt is verified.
  */
 export async function publishChanges(options: {
   readonly trust: Trust;
@@ -114,17 +122,16 @@ export async function publishChanges(options: {
     onProgress: options.onProgress,
   });
   const writers = await answeringFirst(options.writers);
-  const published = await throughAny(trust, writers, async (writer) => {
+  const { id } = update;
+  const published = await throughAny(trust, { writers, id }, async (writer, signal) => {
     const others = writers.filter((other) => other !== writer);
     const early = new EarlyFetches({ record: update.record, plan, signer, others });
-    await upload.to(writer, early).finally(() => early.stop());
-    const { id } = update;
+    await upload.to(writer, { early, signal }).finally(() => early.stop());
     if (source !== undefined) {
       const { witnessPatienceMs: patienceMs = 30_000, onWitnessed: onSeen } = options;
       const about = { id, observers: source.observers, believed: believedOf(trust, writers) };
       await untilWitnessed({ writers: options.writers, ...about, patienceMs, onSeen });
     }
-    return settle(trust, { writer, all: writers }, id);
   }).catch(async (error: unknown) => {
     const changed = plan.changes.flatMap(({ path }) => options.local.get(path) ?? []);
     throw (await findChanged(changed).catch(() => undefined)) ?? error;
@@ -155,22 +162,33 @@ export async function resubmit(options: {
   const { trust, update, changes, files } = options;
   const upload = new Upload({ update, changes, files, bases: new Map(), onProgress: undefined });
   const writers = await answeringFirst(options.writers);
-  const { verified } = await throughAny(trust, writers, async (writer) => {
-    await upload.to(writer);
-    return settle(trust, { writer, all: writers }, update.id);
-  });
+  const { verified } = await throughAny(trust, { writers, id: update.id }, (writer, signal) =>
+    upload.to(writer, { signal }),
+  );
   return verified.outcome;
 }
 
-/** Tries writers in turn. A single refusal may be a lie, so it counts only if more than f of them agree on it. */
-async function throughAny<T>(
+/**
+ * Hands a record to writers in turn, until it has a receipt. A single refusal may be a lie, so it counts only if more than
+ * f of them agree on it.
+ */
+async function throughAny(
   trust: Trust,
-  writers: readonly string[],
-  attempt: (writer: string) => Promise<T>,
-): Promise<T> {
-  const asked = await askMany({
+  { writers, id }: { readonly writers: readonly string[]; readonly id: Digest },
+  handOver: (writer: string, signal: AbortSignal) => Promise<void>,
+): Promise<Settled> {
+  let handed = 0;
+  const asked = await askMany<string, Settled>({
     choice: new InOrder(writers),
-    ask: attempt,
+    ask: async (writer, { signal, inTrouble }) => {
+      const startedMs = performance.now();
+      await handOver(writer, signal);
+      const lateMs = late.leastMs + late.times * (performance.now() - startedMs);
+      // One of f + 1 is honest, so a further one would not help.
+      const isLast = ++handed > trust.network.faults.f;
+      const timer = isLast ? undefined : setTimeout(inTrouble, lateMs, "late");
+      return settle(trust, { writer, all: writers, signal }, id).finally(() => clearTimeout(timer));
+    },
     // The update is ordered already. Another writer could do no more.
     isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
   });
@@ -208,16 +226,20 @@ function believedOf({ network }: Trust, writers: readonly string[]): number {
  */
 async function settle(
   trust: Trust,
-  { writer, all }: { readonly writer: string; readonly all: readonly string[] },
+  {
+    writer,
+    all,
+    signal,
+  }: { readonly writer: string; readonly all: readonly string[]; readonly signal: AbortSignal },
   id: Digest,
-): Promise<Omit<Published, "uploadedBytes">> {
+): Promise<Settled> {
   const startedMs = performance.now();
   const asked = [writer, ...all.filter((other) => other !== writer)];
   const unapproved = new Map<string, number>();
   for (let i = 0; performance.now() < startedMs + settleMs; i++) {
     const server = asked[i % asked.length] ?? writer;
     try {
-      const settled = await receiptFrom(trust, server, id);
+      const settled = await receiptFrom(trust, server, { id, signal });
       if (typeof settled !== "number") return { ...settled, writer };
       unapproved.set(server, settled);
     } catch (error) {
@@ -226,7 +248,7 @@ async function settle(
     }
     const missing = agreedIn([...unapproved.values()], believedOf(trust, all));
     if (missing > 0) throw new ApprovalNeededError(id, missing);
-    await sleep(settlePauseMs);
+    await sleep(settlePauseMs, undefined, { signal });
   }
   throw new CodedError(
     "NO_QUORUM",
@@ -244,11 +266,11 @@ function agreedIn(said: readonly number[], times: number): number {
 async function receiptFrom(
   trust: Trust,
   server: string,
-  id: Digest,
+  { id, signal }: { readonly id: Digest; readonly signal: AbortSignal },
 ): Promise<Pick<Published, "receipt" | "verified"> | number> {
   const { state, receipt, missingApprovals } = await askFields(
     `${server}/.smalti/v1/updates/${id}?wait=${waitS}`,
-    { patienceMs: (waitS + 10) * 1000 },
+    { patienceMs: (waitS + 10) * 1000, signal },
   );
   if (state !== "settled")
     return state === "pending" && typeof missingApprovals === "number" ? missingApprovals : 0;
@@ -271,8 +293,8 @@ export async function receiptOf(
   servers: readonly string[],
   id: Digest,
 ): Promise<VerifiedReceipt> {
-  const { answer } = await askAny(servers, async (server) => {
-    const settled = await receiptFrom(trust, server, id);
+  const { answer } = await askAny(servers, async (server, signal) => {
+    const settled = await receiptFrom(trust, server, { id, signal });
     if (typeof settled !== "number") return settled.verified;
     throw new ServerError(server, 404, "NOT_FOUND", "it has no receipt for this update");
   });
@@ -292,7 +314,7 @@ export async function newestReceipt(
     const url = `${server}/.smalti/v1/heights?limit=1&tree=${encodeURIComponent(tree)}`;
     const [newest] = rowsOf((await askFields(url, { signal }))["heights"], 1);
     const id = newest?.["update"];
-    const settled = isDigest(id) ? await receiptFrom(trust, server, id) : 0;
+    const settled = isDigest(id) ? await receiptFrom(trust, server, { id, signal }) : 0;
     if (typeof settled === "number" || settled.verified.tree !== tree)
       throw new ServerError(url, 404, "NOT_FOUND", `it has no receipt for ${tree}`);
     return settled;
@@ -329,10 +351,14 @@ export async function changePublisher(options: {
     perHour,
   };
   const change = signPolicy(record, signer);
-  const published = await throughAny(trust, writers, async (writer) => {
+  const published = await throughAny(trust, { writers, id: change.id }, async (writer, signal) => {
     const headers = { "content-type": "application/octet-stream" };
-    await askFields(`${writer}/.smalti/v1/policy`, { method: "POST", body: change.wire, headers });
-    return settle(trust, { writer, all: writers }, change.id);
+    await askFields(`${writer}/.smalti/v1/policy`, {
+      method: "POST",
+      body: change.wire,
+      headers,
+      signal,
+    });
   });
   if (published.verified.outcome !== "published")
     throw new RefusedError(published.verified.outcome);

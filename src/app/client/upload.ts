@@ -34,7 +34,10 @@ interface Target {
   readonly writer: string;
   readonly url: string;
   readonly onLarge: (digest: Digest) => void;
+  readonly signal: AbortSignal;
 }
+
+type Address = Pick<Target, "url" | "signal">;
 
 /** Uploads one signed update and its content to a writer. A second writer gets all that it lacks. */
 export class Upload {
@@ -62,13 +65,20 @@ export class Upload {
   }
 
   /** `early` hears of large files that the writer has while the upload goes on. */
-  async to(writer: string, early?: Pick<EarlyFetches, "received">): Promise<void> {
+  async to(
+    writer: string,
+    {
+      early,
+      signal,
+    }: { readonly early?: Pick<EarlyFetches, "received">; readonly signal: AbortSignal },
+  ): Promise<void> {
     const base = `${writer}/.smalti/v1/updates`;
     const binary = { "content-type": "application/octet-stream" };
     const { state, writer: name } = await askFields(base, {
       method: "POST",
       body: this.#update.wire,
       headers: binary,
+      signal,
     });
     if (state === "ordered") return;
     const url = `${base}/${this.#update.id}`;
@@ -79,14 +89,15 @@ export class Upload {
         body: this.#changes,
         headers: stream,
         patienceMs: settleMs,
+        signal,
       });
     }
     // Earlier releases do not say their name.
     const onLarge: Target["onLarge"] = (digest) => {
       if (typeof name === "string") early?.received(name, digest);
     };
-    await this.#sendMissing({ url, writer, onLarge });
-    await askFields(`${url}/submit`, { method: "POST" });
+    await this.#sendMissing({ url, writer, onLarge, signal });
+    await askFields(`${url}/submit`, { method: "POST", signal });
     this.#onProgress({
       phase: "order",
       doneBytes: this.doneBytes,
@@ -97,10 +108,10 @@ export class Upload {
 
   /** Sends what the writer lacks, each content once. Gives up if the writer asks for anything else. */
   async #sendMissing(target: Target): Promise<void> {
-    const { url, writer } = target;
+    const { url, writer, signal } = target;
     const unsent = new Set(this.#files.keys());
     for (;;) {
-      const answer = await askFields(`${url}/missing`);
+      const answer = await askFields(`${url}/missing`, { signal });
       const missing = rowsOf(answer["missing"], limits.bulkDigestsMax).flatMap(
         ({ digest, size }) => (isDigest(digest) && isNatural(size) ? [{ digest, size }] : []),
       );
@@ -116,10 +127,8 @@ export class Upload {
     }
   }
 
-  async #send(
-    { url, writer, onLarge }: Target,
-    missing: readonly { digest: Digest; size: number }[],
-  ): Promise<void> {
+  async #send(target: Target, missing: readonly { digest: Digest; size: number }[]): Promise<void> {
+    const { url, writer, onLarge, signal } = target;
     const totalBytes = this.doneBytes + missing.reduce((sum, { size }) => sum + size, 0);
     const report = (bytes: number): void => {
       this.doneBytes += bytes;
@@ -130,14 +139,20 @@ export class Upload {
       const room = this.#rooms.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
       const body = this.#bulk(batch, room);
       const headers = { "content-type": "application/vnd.smalti.stream" };
-      await askFields(`${url}/blobs`, { method: "POST", body, headers, patienceMs: settleMs });
+      await askFields(`${url}/blobs`, {
+        method: "POST",
+        body,
+        headers,
+        patienceMs: settleMs,
+        signal,
+      });
       // Only after a success: after a failure the buffer may still be in transit.
       this.#rooms.push(room);
       report(batch.reduce((sum, { size }) => sum + size, 0));
     });
     const large = missing.filter(({ size }) => size > limits.packedBlobBytesMax);
     await twoAtOnce(large, async (blob) => {
-      await this.#sendLarge(url, blob, report);
+      await this.#sendLarge(target, blob, report);
       onLarge(blob.digest);
     });
   }
@@ -161,22 +176,22 @@ export class Upload {
 
   /** Uploads a large file. Resumes an interrupted upload, and sends only the difference to an older version. */
   async #sendLarge(
-    url: string,
+    { url, signal }: Address,
     blob: { digest: Digest; size: number },
     report: (bytes: number) => void,
   ): Promise<void> {
     const { digest, size } = blob;
-    const { offset } = await askFields(`${url}/blobs/${digest}`);
+    const { offset } = await askFields(`${url}/blobs/${digest}`, { signal });
     const base = this.#bases.get(digest);
     if (
       offset === 0 &&
       base !== undefined &&
-      (await this.#sendChanged(url, { ...blob, base }, report))
+      (await this.#sendChanged({ url, signal }, { ...blob, base }, report))
     )
       return;
     const start = isNatural(offset) && offset < size ? offset : 0;
     await this.#sendPart(
-      `${url}/blobs/${digest}?offset=${start}`,
+      { url: `${url}/blobs/${digest}?offset=${start}`, signal },
       digest,
       { start, end: size },
       report,
@@ -185,11 +200,11 @@ export class Upload {
 
   /** Sends the difference to an older version. Returns false if the versions share nothing or the result is wrong. */
   async #sendChanged(
-    url: string,
+    { url, signal }: Address,
     { digest, size, base }: { digest: Digest; size: number; base: Digest },
     report: (bytes: number) => void,
   ): Promise<boolean> {
-    const sums = await askSums(new URL(url).origin, base).catch((error: unknown) => {
+    const sums = await askSums(new URL(url).origin, base, { signal }).catch((error: unknown) => {
       if (error instanceof ServerError) return undefined;
       throw error;
     });
@@ -206,7 +221,12 @@ export class Upload {
     const part = { start: prefix, end: size - suffix };
     const query = `base=${base}&prefix=${prefix}&suffix=${suffix}`;
     try {
-      await this.#sendPart(`${url}/blobs/${digest}?${query}`, digest, part, report);
+      await this.#sendPart(
+        { url: `${url}/blobs/${digest}?${query}`, signal },
+        digest,
+        part,
+        report,
+      );
       return true;
     } catch (error) {
       if (error instanceof ServerError && error.status < 500) return false;
@@ -216,7 +236,7 @@ export class Upload {
 
   // biome-ignore lint/complexity/useMaxParams: where to, and which bytes of which file
   async #sendPart(
-    url: string,
+    { url, signal }: Address,
     digest: Digest,
     range: { readonly start: number; readonly end: number },
     report: (bytes: number) => void,
@@ -228,6 +248,7 @@ export class Upload {
       body,
       headers,
       patienceMs: settleMs,
+      signal,
     });
     drop(answer);
   }

@@ -111,6 +111,8 @@ export class BlobFetcher {
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
   ): Promise<void> {
     let [backoff, fruitless, poorRounds] = [retryMs.first, 0, 0];
+    // The hinted source has the content first. If it holds on to it, others will soon get it from the publisher.
+    let patientMs = hint === undefined ? stallMs : 2 * shortPatienceMs;
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
@@ -119,7 +121,8 @@ export class BlobFetcher {
     while (missing.size > 0 && !this.isStopped && isWanted()) {
       const before = missing.size;
       const sources = this.#order(hint, poorRounds);
-      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless });
+      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless, patientMs });
+      patientMs = Math.min(2 * patientMs, stallMs);
       poorRounds = before - missing.size < poor.share * before ? poorRounds + 1 : 0;
       backoff = fruitless === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
       if (missing.size === 0) return;
@@ -137,21 +140,28 @@ export class BlobFetcher {
       bases,
       needOf,
       fruitless,
+      patientMs,
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
       readonly needOf: NonNullable<Wanted["needOf"]>;
       readonly fruitless: number;
+      readonly patientMs: number;
     },
   ): Promise<number> {
     await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless)));
     const before = missing.size;
     const by = fruitless < fruitlessMax ? bases : noBases;
     const areAll = this.#sources().every((source) => sources.includes(source));
-    const haveAnswered = await this.#askAll(missing, sources, { bases: by, areAll });
+    const isAnswered = await this.#askBriefly(sources, { missing, bases: by });
+    const late = sources.filter((source) => this.#late.has(source));
+    // Slow sources get more time only once no other one is left.
+    for (const source of areAll ? late : [])
+      if (missing.size > 0 && !this.isStopped)
+        await this.#fetchFrom(source, { missing, bases: by, patienceMs: patientMs });
     if (missing.size < before) return 0;
     // No source has the rest, so blobs that are wanted only if some source has them are given up.
-    if (haveAnswered && areAll)
+    if (isAnswered && areAll && late.length === 0)
       await runInSlices(givingUp(missing, (digest) => needOf(digest) !== "yes"));
     return fruitless + 1;
   }
@@ -202,30 +212,19 @@ export class BlobFetcher {
     });
   }
 
-  /**
-   * Asks the sources in order with a short time-out, and skips those that are silent or slow. If something is still
-   * missing and no other source is left, it asks the skipped ones again, patiently. Returns whether all sources answered.
-   */
-  async #askAll(
-    missing: Map<Digest, number>,
+  /** Asks the sources in order with a short time-out, except late ones. Returns whether all that were asked answered. */
+  async #askBriefly(
     sources: readonly string[],
-    { bases, areAll }: { readonly bases: Bases; readonly areAll: boolean },
+    { missing, bases }: Pick<Fetch, "missing" | "bases">,
   ): Promise<boolean> {
-    const isOver = (): boolean => missing.size === 0 || this.isStopped;
     let haveAnswered = true;
     for (const source of sources) {
-      if (isOver()) return false;
+      if (missing.size === 0 || this.isStopped) return false;
       if (this.#late.has(source)) continue;
       const by = { missing, bases, patienceMs: shortPatienceMs };
       haveAnswered = (await this.#fetchFrom(source, by)) && haveAnswered;
     }
-    const late = sources.filter((source) => this.#late.has(source));
-    if (!areAll) return false;
-    for (const source of late) {
-      if (isOver()) return false;
-      await this.#fetchFrom(source, { missing, bases, patienceMs: stallMs });
-    }
-    return haveAnswered && late.length === 0;
+    return haveAnswered;
   }
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {
