@@ -102,20 +102,9 @@ function licences(inputs) {
 }
 
 rmSync(out, { recursive: true, force: true });
-const server = await build({
+const forNode = {
   ...shared,
-  entryPoints: {
-    main: "dist/src/cli/main.js",
-    index: "dist/src/index.js",
-    conformance: "dist/testing/conformance/index.js",
-    testing: "dist/testing/network/index.js",
-    // Modules of threads. The code that starts them looks for them beside itself.
-    "state-writer": "dist/src/io/storage/state-writer.js",
-    "hash-file": "dist/src/app/client/hash-file.js",
-    worker: "dist/sim/worker.js",
-  },
   outdir: out,
-  splitting: true,
   platform: "node",
   target: "node20",
   external: Object.keys(read("package.json").dependencies),
@@ -128,6 +117,31 @@ const __filename = pathOf(import.meta.url);`,
   },
   alias: { lmdb: "./node_modules/lmdb/dist/index.cjs" },
   plugins: [native, sodium, unused, required],
+};
+// Each of these is one file, with nothing in it that only others need.
+await build({
+  ...forNode,
+  entryPoints: ["dist/src/cli/main.js"],
+  external: ["./run*"],
+  banner: {},
+});
+await build({
+  ...forNode,
+  entryPoints: ["dist/src/cli/run-trees.js"],
+});
+const server = await build({
+  ...forNode,
+  entryPoints: {
+    run: "dist/src/cli/run.js",
+    index: "dist/src/index.js",
+    conformance: "dist/testing/conformance/index.js",
+    testing: "dist/testing/network/index.js",
+    // Modules of threads. The code that starts them looks for them beside itself.
+    "state-writer": "dist/src/io/storage/state-writer.js",
+    "hash-file": "dist/src/app/client/hash-file.js",
+    worker: "dist/sim/worker.js",
+  },
+  splitting: true,
 });
 mkdirSync(join(out, "lmdb"));
 writeFileSync(join(out, "lmdb", "package.json"), '{ "name": "lmdb" }\n');

@@ -100,10 +100,41 @@ export const overview: readonly VerbGroup[] = [
   },
 ];
 
-/** Adds every verb to the program with its name and description only: enough for help and for suggestions. */
+const summary = "a mirror network that nobody has to trust";
+
+const options: VerbGroup = {
+  heading: "Options",
+  verbs: { "-V, --version": "output the version number", "-h, --help": "display help for command" },
+};
+const help: VerbGroup = {
+  heading: "Help",
+  verbs: { "help [command]": "show the help of a command" },
+};
+const exitCodesLine =
+  "Exit codes: 0 ok, 1 error, 2 usage, 3 verification failed, 4 stale, 5 no quorum, 6 misbehaviour proven, 7 incomplete, 8 storage, 9 conflict";
+
+/** Descriptions that have fewer columns than this are not wrapped. */
+const columnsLeast = 40;
+
+/** Returns the text of `smalti --help` for a terminal of this width. It needs no parser of arguments. */
+export function helpText(columns = 80): string {
+  const groups = [options, ...overview, help];
+  const usages = groups.flatMap(({ verbs }) => Object.keys(verbs));
+  const indent = 4 + Math.max(...usages.map(({ length }) => length));
+  const room = columns - indent;
+  const line = new RegExp(room < columnsLeast ? ".+" : `\\S.{0,${room - 1}}(?= |$)`, "g");
+  const rowOf = ([usage, description]: readonly [string, string]): string =>
+    `  ${usage}`.padEnd(indent) + description.match(line)?.join(`\n${" ".repeat(indent)}`);
+  const parts = groups.map(({ heading, verbs }) =>
+    [`${heading}:`, ...Object.entries(verbs).map(rowOf)].join("\n"),
+  );
+  return `${["Usage: smalti [options] [command]", summary, ...parts, exitCodesLine].join("\n\n")}\n`;
+}
+
+/** Adds every verb to the program with its name only: enough for suggestions. */
 export function addOverview(program: Command): void {
-  for (const { heading, verbs } of overview)
-    for (const [usage, description] of Object.entries(verbs))
-      program.command(usage).description(description).helpGroup(`${heading}:`);
-  program.commandsGroup("Help:").helpCommand("help [command]", "show the help of a command");
+  for (const { verbs } of overview) for (const usage of Object.keys(verbs)) program.command(usage);
+  program
+    .helpCommand(true)
+    .configureHelp({ formatHelp: (_, { helpWidth }) => helpText(helpWidth) });
 }

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Command, Help } from "commander";
 import { delaysOf } from "../../src/cli/import-command.ts";
-import { addOverview, overview } from "../../src/cli/overview.ts";
+import { addOverview, helpText, overview } from "../../src/cli/overview.ts";
 import { modulesFor, verbModules } from "../../src/cli/verbs.ts";
 import { cliPage } from "../support/cli-page.ts";
 
@@ -46,9 +46,33 @@ test("the overview has every verb with the arguments and the text of its definit
         return `${term}: ${help.subcommandDescription(verb)}`;
       })
       .sort();
-  const listed = new Command("smalti");
-  addOverview(listed);
-  assert.deepEqual(told(listed), told(await programOf()), "src/cli/overview.ts needs a line");
+  const listed = overview.flatMap(({ verbs }) =>
+    Object.entries(verbs).map((row) => row.join(": ")),
+  );
+  assert.deepEqual(listed.sort(), told(await programOf()), "src/cli/overview.ts needs a line");
+});
+
+test("the help fits the terminal, and loses no word at any width", () => {
+  const wordsOf = (text: string): readonly string[] => text.trim().split(/\s+/);
+  for (let columns = 0; columns < 200; columns++) {
+    const text = helpText(columns);
+    assert.deepEqual(wordsOf(text), wordsOf(helpText(1000)));
+    const rows = text.split("\n").filter((line) => line.startsWith(" "));
+    if (columns >= 73)
+      assert.ok(
+        rows.every(({ length }) => length <= columns),
+        `${columns}`,
+      );
+  }
+});
+
+test("the parser of arguments shows the same help", () => {
+  const program = new Command("smalti");
+  addOverview(program);
+  assert.equal(
+    program.configureOutput({ getOutHelpWidth: () => 90 }).helpInformation(),
+    helpText(90),
+  );
 });
 
 test("docs/reference/cli.md has every command and option, with the text of the help", async () => {

@@ -1,0 +1,32 @@
+import { Command, CommanderError } from "commander";
+// Not through the room's index.ts: see main.ts.
+import { version } from "../app/config/version.ts";
+import { exitCodes } from "./exit-codes.ts";
+import { printable } from "./printable.ts";
+
+/**
+ * Runs one command among the verbs that `define` adds. Sets the exit code of the process after help and usage errors, and
+ * throws other failures.
+ */
+export async function parse(
+  args: readonly string[],
+  define: (program: Command) => void,
+): Promise<void> {
+  const program = new Command("smalti")
+    .version(version)
+    // Usage errors repeat arguments, and those may be file names that somebody else chose.
+    .configureOutput({ writeErr: (text) => process.stderr.write(printable(text)) })
+    .enablePositionalOptions();
+  define(program);
+  onUsageErrors(program, program.name());
+  await program.parseAsync(args, { from: "user" }).catch((error: unknown) => {
+    if (!(error instanceof CommanderError)) throw error;
+    process.exitCode = error.exitCode === 0 ? exitCodes.ok : exitCodes.usage;
+  });
+}
+
+/** Makes usage errors throw, after one line that says where the help is. The help itself would hide the error. */
+function onUsageErrors(command: Command, name: string): void {
+  command.exitOverride().showHelpAfterError(`for help: ${name} --help`);
+  for (const child of command.commands) onUsageErrors(child, `${name} ${child.name()}`);
+}
