@@ -728,7 +728,7 @@ export const mutants = [
     says: "names do not keep their heights",
   },
   {
-    file: "io/storage/blob-store.js",
+    file: "io/storage/pack-compaction.js",
     find: "await this.#move(live);",
     put: "",
     says: "a pack is emptied with what is needed in it",

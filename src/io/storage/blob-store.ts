@@ -1,6 +1,6 @@
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { bigEndian, type Digest, limits, readBigEndian } from "../../core/base/index.ts";
+import { type Digest, limits, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import {
   BlobError,
@@ -24,9 +24,10 @@ import {
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
-import { FinishedBlobs, packedUntil } from "./finished-blobs.ts";
+import { FinishedBlobs, markOf, packedUntil } from "./finished-blobs.ts";
 import { type IndexEntry, type LargeBlobs, openLargeBlobs } from "./large-blobs.ts";
 import { largeName, roomsInTurn } from "./large-files.ts";
+import { PackCompaction } from "./pack-compaction.ts";
 import { packedRecords } from "./packed-records.ts";
 import { RecentBlobs } from "./recent-blobs.ts";
 import { type FileRecordLog, openRecordLog } from "./record-log.ts";
@@ -34,9 +35,6 @@ import { headBytes } from "./record-reader.ts";
 
 /** Error codes that prove damage on the disk, unlike those of a shortage (EMFILE, ENOMEM). */
 const damageCodes: ReadonlySet<string> = new Set(["STORAGE_LOG_CORRUPT", "ENOENT", "EIO"]);
-
-/** A segment is sealed early only if it has at least this part, 1/n, of its full size. */
-const sealedParts = 16;
 
 /**
  * Opens a blob store. Small blobs are packed into the segments of a record log. Each larger one has a file of its own,
@@ -128,7 +126,7 @@ export class FileBlobStore implements BlobStore {
       if (size !== undefined) found.push([digest, { kind: "large", size }]);
     }
     // The mark also says that the bucket was listed.
-    if (found.length > 0 || this.cold !== undefined) this.#index.set(found, this.#mark());
+    if (found.length > 0 || this.cold !== undefined) this.#index.set(found, markOf(this.#packs));
   }
 
   /** Returns the size of a large blob that the index should name, but does not. Removes files that are of no use. */
@@ -145,11 +143,6 @@ export class FileBlobStore implements BlobStore {
     const size = isSound ? await this.#large.files.size(digest) : undefined;
     if (size === undefined) await this.#large.remove(digest);
     return size;
-  }
-
-  #mark(): [string, Uint8Array] {
-    const { segment, offset } = this.#packs.end;
-    return [packedUntil, Buffer.concat([bigEndian(segment, 4), bigEndian(offset, 6)])];
   }
 
   has(digest: Digest): boolean {
@@ -172,7 +165,7 @@ export class FileBlobStore implements BlobStore {
       places.set(digest, { kind: "packed", position, size: bytes.length });
     }
     if (places.size === 0) return;
-    const mark = this.#mark();
+    const mark = markOf(this.#packs);
     const { segment } = this.#packs.end;
     await this.#packs.sync();
     this.#index.set(places, mark);
@@ -385,75 +378,9 @@ export class FileBlobStore implements BlobStore {
   }
 
   async compact(): Promise<number> {
-    let freed = await this.forgetPartials();
-    await this.#sealSparse();
-    for (const { segment, bytes, live } of await this.#sparse()) {
-      await this.#move(live);
-      await this.#state.flushed();
-      const mark = this.#state.get(packedUntil);
-      const isBehind = mark !== undefined && readBigEndian(mark.subarray(0, 4)) > segment;
-      // A damaged blob cannot be moved. Its segment stays until a read notices the damage.
-      if (!isBehind || live.some((digest) => this.#segmentOf(digest) === segment)) continue;
-      this.cold?.forget(packName(segment));
-      await this.#packs.empty(segment);
-      freed += bytes - live.reduce((sum, digest) => sum + (this.size(digest) ?? 0), 0);
-    }
-    return freed;
-  }
-
-  #segmentOf(digest: Digest): number | undefined {
-    const place = this.#index.get(digest);
-    return place?.kind === "packed" ? place.position.segment : undefined;
-  }
-
-  /** Seals the current segment if it is large and mostly unused, so that it can be compacted too. */
-  async #sealSparse(): Promise<void> {
-    const { segment, offset } = this.#packs.end;
-    if (offset < this.#packs.segmentBytes / sealedParts) return;
-    let live = 0;
-    for await (const [, place] of this.#index.entries())
-      if (place.kind === "packed" && place.position.segment === segment) live += place.size;
-    if (live >= offset / 2) return;
-    await this.#packs.seal();
-    const mark = this.#mark();
-    await this.#packs.sync();
-    this.#index.set([], mark);
-  }
-
-  /** Returns the sealed segments of which less than half is in use, with the blobs in use. */
-  async #sparse(): Promise<
-    readonly { readonly segment: number; readonly bytes: number; readonly live: Digest[] }[]
-  > {
-    const sealed = await this.#packs.sealed();
-    const kept = sealed.map(({ segment, bytes }) => ({ segment, bytes, live: [] as Digest[] }));
-    const liveBytes = sealed.map(() => 0);
-    for await (const [digest, place] of this.#index.entries()) {
-      if (place.kind !== "packed") continue;
-      const { segment } = place.position;
-      kept[segment]?.live.push(digest);
-      liveBytes[segment] = (liveBytes[segment] ?? 0) + place.size;
-    }
-    return kept.filter(({ segment, bytes }) => bytes > 0 && (liveBytes[segment] ?? 0) < bytes / 2);
-  }
-
-  /** Copies small blobs to the end of the packs. */
-  async #move(digests: readonly Digest[]): Promise<void> {
-    for (let i = 0; i < digests.length; i += movedAtOnce) {
-      const places: [Digest, Place][] = [];
-      for await (const { digest, bytes } of this.readMany(digests.slice(i, i + movedAtOnce))) {
-        // A copy gets a new checksum, so its hash must be right.
-        if (sha256(bytes) !== digest) continue;
-        const position = this.#packs.append(packedType, bytes);
-        places.push([digest, { kind: "packed", position, size: bytes.length }]);
-      }
-      const mark = this.#mark();
-      await this.#packs.sync();
-      // A blob may have been removed during the sync.
-      this.#index.set(
-        places.filter(([digest]) => this.has(digest)),
-        mark,
-      );
-    }
+    const freed = await this.forgetPartials();
+    const parts = { store: this, state: this.#state, index: this.#index, packs: this.#packs };
+    return freed + (await new PackCompaction(parts).run());
   }
 
   async close(): Promise<void> {
@@ -461,9 +388,6 @@ export class FileBlobStore implements BlobStore {
     await this.#packs.close();
   }
 }
-
-/** Blobs that are moved between two syncs. */
-const movedAtOnce = 64;
 
 function missing(digest: Digest): BlobError {
   return new BlobError("BLOB_MISSING", digest, `blob ${digest} is not here`);

@@ -1,4 +1,4 @@
-import { type Digest, isDigest, readBigEndian } from "../../core/base/index.ts";
+import { bigEndian, type Digest, isDigest, readBigEndian } from "../../core/base/index.ts";
 import { BlobError, type BlobStore, type StateStore, StorageError } from "../ports/index.ts";
 import { BlobIndex } from "./blob-index.ts";
 import { packName, packNumber } from "./blob-places.ts";
@@ -9,6 +9,11 @@ import { headBytes } from "./record-reader.ts";
 
 /** Key of the end of the packs, as of the last indexed small blob. */
 export const packedUntil = "packed";
+
+/** Returns the entry {@link packedUntil} for the present end of the packs. */
+export function markOf({ end }: FileRecordLog): [string, Uint8Array] {
+  return [packedUntil, Buffer.concat([bigEndian(end.segment, 4), bigEndian(end.offset, 6)])];
+}
 
 type Store = BlobStore & { writeOut(digest: Digest): Promise<void> };
 
