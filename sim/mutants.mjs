@@ -1801,4 +1801,22 @@ export const mutants = [
     put: ";",
     says: "a removed key is listed until the next commit",
   },
+  {
+    file: "app/client/server-pool.js",
+    find: " && this.#lagged.count < slowLine.sources",
+    put: "",
+    says: "a client on a slow line leaves every server",
+  },
+  {
+    file: "app/replication/blob-fetcher.js",
+    find: " && this.#lagged.count < slowLine.sources",
+    put: "",
+    says: "a host on a slow line leaves every source",
+  },
+  {
+    file: "app/publishing/publish-desk.js",
+    find: "this.#writer.state.pending.has(id) ? undefined : ",
+    put: "",
+    says: "a second writer refuses an update for the quota that it has used",
+  },
 ];

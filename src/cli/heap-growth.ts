@@ -1,6 +1,6 @@
 import type { Config } from "../app/config/index.ts";
 
-/** A heap is large from so many bytes of old objects on, until it has half of that. A host looks at an interval. */
+/** A heap is large from so many bytes of old objects on, until it has half of that. A host measures it at an interval. */
 const large = { bytes: 64 * 1024 * 1024, everyMs: 1000 };
 /**
  * A heap is collected once it has grown by so many percent. With 0, V8 chooses: up to 300 after much work, and about 45

@@ -165,13 +165,10 @@ export async function publish(
   const { signer } = await keyOf(options, "publisher");
   if (options.embargo !== undefined) await checkSealable(tree, trust, options);
   await checkReceiptFile(options);
-  const upload = progressBar("upload", "bytes");
+  const upload = new UploadView();
   const [startedAt, untilMs] = [performance.now(), options.embargo];
-  const how = {
-    ...{ trust, writers: serversOf(options, trust), signer, plan, local },
-    onProgress: ({ doneBytes, totalBytes }: PublishProgress) =>
-      upload.update(doneBytes, totalBytes),
-  };
+  const writers = serversOf(options, trust);
+  const how = { trust, writers, signer, plan, local, ...upload.listeners };
   if (untilMs !== undefined) {
     const sealed = await withTemporary("a sealed copy of the changed files", (directory) =>
       publishEmbargoed({ ...how, untilMs, directory }),
@@ -190,9 +187,31 @@ export async function publish(
     writers: trust.network.writers.length,
     seconds: (performance.now() - startedAt) / 1000,
     isJson: options.output === "json",
+    isToSeveral: upload.isToSeveral,
   });
   if (!(await isSignedTree({ tree, trust, options }).catch(() => true)))
     await rememberRoot({ tree, plan, local, cache, client }, published);
+}
+
+/** Shows the upload of an update, which may go to one writer after another. */
+class UploadView {
+  #bar = progressBar("upload", "bytes");
+  isToSeveral = false;
+
+  readonly listeners = {
+    onProgress: ({ doneBytes, totalBytes }: PublishProgress): void =>
+      this.#bar.update(doneBytes, totalBytes),
+    onLate: (writer: string): void => {
+      this.isToSeveral = true;
+      this.stop();
+      note(`${writer} has the update, but the receipt is late; sending it to another writer too`);
+      this.#bar = progressBar("upload", "bytes");
+    },
+  };
+
+  stop(): void {
+    this.#bar.stop();
+  }
 }
 
 /** While an update is on its way, a signal ends the command with a warning: nobody can take the update back. */
@@ -328,7 +347,12 @@ interface Told {
 function tellPublished(
   { plan, omissions }: Told,
   { receipt, verified, writer, uploadedBytes }: Published,
-  how: { readonly writers: number; readonly seconds: number; readonly isJson: boolean },
+  how: {
+    readonly writers: number;
+    readonly seconds: number;
+    readonly isJson: boolean;
+    readonly isToSeveral: boolean;
+  },
 ): void {
   const { tree } = plan;
   const counts = {
@@ -351,7 +375,7 @@ function tellPublished(
       receipt,
     });
   say(
-    `${pc.green("published")} ${tree} at height ${pc.bold(String(height))}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${writer} in ${how.seconds.toFixed(2)} s`,
+    `${pc.green("published")} ${tree} at height ${pc.bold(String(height))}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${how.isToSeveral ? "several writers" : writer} in ${how.seconds.toFixed(2)} s`,
   );
   if (source !== "") say(`a quorum of writers saw the same bytes at the source: ${source}`);
   say(`receipt verified: ${signers.length} of ${how.writers} writers cosigned it`);

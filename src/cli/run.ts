@@ -1,11 +1,11 @@
 import { addOverview } from "./overview.ts";
 import { parse } from "./program.ts";
-import { modulesFor } from "./verbs.ts";
+import { moduleFor } from "./verbs.ts";
 
 /** Runs one command, and sets the exit code of the process. */
 export async function run(args: readonly string[]): Promise<void> {
   try {
-    const [module] = modulesFor(args);
+    const module = moduleFor(args);
     await parse(args, module === undefined ? addOverview : await module.load());
   } catch (error) {
     // Loaded only here: it needs most of the client, which help and usage errors do without.

@@ -77,9 +77,9 @@ export const verbModules: readonly VerbModule[] = [
   },
 ];
 
-/** Returns the modules that the arguments of `smalti` need: that of the verb, also after `help`, and none without one. */
-export function modulesFor(args: readonly string[]): readonly VerbModule[] {
+/** Returns the module of the verb in the arguments of `smalti`, also after `help`. */
+export function moduleFor(args: readonly string[]): VerbModule | undefined {
   const [first, second] = args.filter((word) => word !== "--");
   const word = first === "help" ? second : first;
-  return verbModules.filter(({ verbs }) => word !== undefined && verbs.includes(word));
+  return verbModules.find(({ verbs }) => word !== undefined && verbs.includes(word));
 }

@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { Command, Help } from "commander";
 import { delaysOf } from "../../src/cli/import-command.ts";
 import { addOverview, helpText, overview } from "../../src/cli/overview.ts";
-import { modulesFor, verbModules } from "../../src/cli/verbs.ts";
+import { moduleFor, verbModules } from "../../src/cli/verbs.ts";
 import { cliPage } from "../support/cli-page.ts";
 
 async function programOf(rooms = verbModules): Promise<Command> {
@@ -30,11 +30,9 @@ test("a verb loads only its own room, and help and wrong words load none", () =>
     ["help", "evidence"],
     ["--", "evidence"],
   ])
-    assert.deepEqual(
-      modulesFor(args).map(({ verbs }) => verbs),
-      [["opinion", "evidence"]],
-    );
-  for (const args of [["--help"], ["help"], ["nosuch"], []]) assert.deepEqual(modulesFor(args), []);
+    assert.deepEqual(moduleFor(args)?.verbs, ["opinion", "evidence"]);
+  for (const args of [["--help"], ["help"], ["nosuch"], []])
+    assert.equal(moduleFor(args), undefined);
 });
 
 test("the overview has every verb with the arguments and the text of its definition", async () => {
@@ -95,7 +93,7 @@ test("a default value in the help means the same when it is typed", async () => 
 });
 
 test("an adversary that the algorithm does not have is a usage error", async () => {
-  const program = await programOf(modulesFor(["simulate"]));
+  const program = await programOf();
   const args = ["simulate", "--consensus", "pbft", "--adversary", "mutator"];
   // Commander has printed its own errors by then, so the program prints none of them again.
   await assert.rejects(program.parseAsync(args, { from: "user" }), { code: "USAGE" });

@@ -8,7 +8,7 @@ import { ForkError } from "../../src/app/client/index.ts";
 import { formatGenesis, withSplit } from "../../src/app/genesis/index.ts";
 import { keepEvidence } from "../../src/cli/context.ts";
 import { admit, heightsAfter } from "../../src/cli/rejoin.ts";
-import { modulesFor } from "../../src/cli/verbs.ts";
+import { moduleFor } from "../../src/cli/verbs.ts";
 import { encodeEvidence, evidenceId } from "../../src/core/accountability/index.ts";
 import { Author, type Digest, toBase64 } from "../../src/core/base/index.ts";
 import { encode } from "../../src/core/codec/index.ts";
@@ -69,7 +69,7 @@ describe("commands that query lying servers", () => {
     const where = ["--home", directory, "--genesis", genesis, "--state", join(directory, "state")];
     return printed(async () => {
       const program = new Command().exitOverride().enablePositionalOptions();
-      for (const { load } of modulesFor(args)) (await load())(program);
+      (await moduleFor(args)?.load())?.(program);
       await program.parseAsync([...args, ...where], { from: "user" });
     });
   }

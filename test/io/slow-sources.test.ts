@@ -15,14 +15,15 @@ import { bytesOf, digestOf } from "../support/blob-rules.ts";
 /** Runs transfers of [weight, duration, success] in simulated time. Returns when each was aborted, if it was. */
 async function cutAt(
   t: TestContext,
-  plans: readonly (readonly [weight: number, ms: number, isGood?: boolean])[],
+  plans: readonly (readonly [weight: number, ms: number, isGood?: boolean, isSpared?: boolean])[],
 ): Promise<readonly (number | undefined)[]> {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   let nowMs = 0;
   t.mock.method(performance, "now", () => nowMs);
   const cut: (number | undefined)[] = plans.map(() => undefined);
-  const transfers = plans.map(([weight, ms, isGood = true], i) => ({
+  const transfers = plans.map(([weight, ms, isGood = true, isSpared = false], i) => ({
     weight,
+    isSpared,
     run: (signal: AbortSignal) =>
       new Promise<boolean>((done) => {
         signal.onabort = () => {
@@ -89,10 +90,19 @@ const races = [
     ],
     [undefined, undefined],
   ],
+  [
+    "a source that is spared is not aborted",
+    [
+      [10, 100],
+      [10, 60_000, true, true],
+    ],
+    [undefined, undefined],
+  ],
 ] as const;
 for (const [name, plans, expected] of races)
   test(name, async (t) => assert.deepEqual(await cutAt(t, plans), expected));
 
+const quiet = { warn: () => undefined, debug: () => undefined } as never;
 const small = new Map(
   Array.from({ length: 40 }, (_, i) => bytesOf(i, 100)).map((bytes) => [digestOf(bytes), bytes]),
 );
@@ -121,7 +131,6 @@ async function sourceOf(t: TestContext, most: number, then: "ends" | "drips") {
 
 async function fetchFrom(near: string, writer: string): Promise<void> {
   const blobs = new SimBlobStore();
-  const quiet = { warn: () => undefined, debug: () => undefined } as never;
   await new BlobFetcher({
     ...{ blobs, log: quiet, sources: () => [writer], onBytes: () => undefined },
     together: { near: () => [near], anchors: () => [writer] },
@@ -158,4 +167,51 @@ test("a client leaves a server that drips for the next one", { timeout: 14_000 }
     sources.map(({ asked }) => asked),
     [[40], [39]],
   );
+});
+
+/** Starts four honest sources behind a line of 20 kB/s. `asked` counts the requests. */
+async function slowLineTo(t: TestContext, all: readonly Uint8Array[]) {
+  const blobs = new Map(all.map((bytes) => [digestOf(bytes), bytes]));
+  const line = { urls: [] as string[], asked: 0 };
+  for (let i = 0; i < 4; i++) {
+    const server = createServer(async (request, response) => {
+      line.asked++;
+      const { digests } = (await json(request)) as { digests: Digest[] };
+      const items = digests.map(
+        (digest) => [digest, blobs.get(digest) ?? Buffer.alloc(0)] as const,
+      );
+      let rest = Buffer.concat(
+        items.flatMap(([digest, bytes]) => [bulkHead(digest, bytes.length), bytes]),
+      );
+      const timer = setInterval(() => {
+        response.write(rest.subarray(0, 1000));
+        rest = rest.subarray(1000);
+        if (rest.length === 0) response.end();
+      }, 50);
+      response.once("close", () => clearInterval(timer));
+    });
+    await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+    t.after(() => server.close().closeAllConnections());
+    line.urls.push(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  }
+  return line;
+}
+
+test("a host on a slow line tries two sources, and from then on waits for one", async (t) => {
+  const all = [bytesOf(1, 50_000), bytesOf(2, 50_000)];
+  const line = await slowLineTo(t, all);
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => line.urls });
+  for (const bytes of all)
+    await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint: line.urls[0] });
+  assert.equal(line.asked, 2 + all.length);
+});
+
+test("so does a client, although each answer that it leaves has brought something", async (t) => {
+  const all = Array.from({ length: 150 }, (_, i) => bytesOf(i, 1000));
+  const line = await slowLineTo(t, all);
+  const missing = new Set(all.map(digestOf));
+  for await (const { digest } of new ContentClient({ servers: line.urls }).smallBlobs([...missing]))
+    missing.delete(digest);
+  assert.deepEqual([missing.size, line.asked], [0, 3]);
 });

@@ -84,7 +84,8 @@ export class ContentClient {
     return this.pool.first<Uint8Array>(`a part of ${file.digest.slice(0, 16)}…`, async (server) => {
       const url = `${server}/.smalti/blob/sha256/${file.digest}`;
       const headers = { range: `bytes=${start}-${end - 1}` };
-      const { patienceMs, haste: pace } = this.pool;
+      const { patienceMs } = this.pool;
+      const pace = this.pool.firstTryOf(server);
       const deadlineMs = this.pool.msFor(end - start);
       const bytes = await askBytes(url, end - start, { headers, patienceMs, deadlineMs, pace });
       if (bytes.length < end - start)
@@ -155,7 +156,7 @@ export class ContentClient {
     sink: BlobSink,
   ): Promise<string | undefined> {
     const hash = await sink.hash();
-    const pace = this.pool.haste ?? { bytesPerMs: this.pool.pace, lagMs: stallMs };
+    const pace = this.pool.firstTryOf(server) ?? { bytesPerMs: this.pool.pace, lagMs: stallMs };
     const fault = await fill(server, blob, { sink, hash, pace });
     if (fault !== undefined || hash.digest("hex") === blob.digest) return fault;
     return `blob ${blob.digest.slice(0, 16)}… has the wrong content`;

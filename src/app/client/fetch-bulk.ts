@@ -49,7 +49,7 @@ async function someFrom(
   server: string,
   { kind, digests }: Wanted,
 ): Promise<Result<ReadonlyMap<Digest, BulkItem>>> {
-  const { patienceMs, haste: pace } = pool;
+  const { patienceMs } = pool;
   // At least one item must fit.
   const deadlineMs = patienceMs + pool.msFor(limits.packedBlobBytesMax);
   const { name, isRight } = kinds[kind];
@@ -59,7 +59,7 @@ async function someFrom(
     for await (const item of askBulk(server, kind, digests, {
       patienceMs,
       deadlineMs,
-      pace,
+      pace: pool.firstTryOf(server),
     })) {
       if (!isRight(item))
         return wrong(`one of the ${name}, ${item.digest.slice(0, 16)}…, has the wrong content`);

@@ -68,6 +68,7 @@ export interface Published {
   readonly verified: VerifiedReceipt;
   /** The writer that accepted the update. */
   readonly writer: string;
+  /** Bytes of content sent, also to other writers that failed or were late. */
   readonly uploadedBytes: number;
 }
 
@@ -101,6 +102,8 @@ export async function publishChanges(options: {
   readonly witnessPatienceMs?: number;
   readonly onWitnessed?: (rows: readonly Witnessed[]) => void;
   readonly onProgress?: (progress: PublishProgress) => void;
+  /** Called with a writer whose receipt is late, before another one gets the update too. */
+  readonly onLate?: (writer: string) => void;
 }): Promise<Published> {
   const { trust, signer, plan, source, embargo } = options;
   const changes = encodeChanges(plan);
@@ -123,7 +126,8 @@ export async function publishChanges(options: {
   });
   const writers = await answeringFirst(options.writers);
   const { id } = update;
-  const published = await throughAny(trust, { writers, id }, async (writer, signal) => {
+  const { onLate } = options;
+  const published = await throughAny(trust, { writers, id, onLate }, async (writer, signal) => {
     const others = writers.filter((other) => other !== writer);
     const early = new EarlyFetches({ record: update.record, plan, signer, others });
     await upload.to(writer, { early, signal }).finally(() => early.stop());
@@ -174,7 +178,15 @@ export async function resubmit(options: {
  */
 async function throughAny(
   trust: Trust,
-  { writers, id }: { readonly writers: readonly string[]; readonly id: Digest },
+  {
+    writers,
+    id,
+    onLate,
+  }: {
+    readonly writers: readonly string[];
+    readonly id: Digest;
+    readonly onLate?: ((writer: string) => void) | undefined;
+  },
   handOver: (writer: string, signal: AbortSignal) => Promise<void>,
 ): Promise<Settled> {
   let handed = 0;
@@ -185,8 +197,12 @@ async function throughAny(
       await handOver(writer, signal);
       const lateMs = late.leastMs + late.times * (performance.now() - startedMs);
       // One of f + 1 is honest, so a further one would not help.
-      const isLast = ++handed > trust.network.faults.f;
-      const timer = isLast ? undefined : setTimeout(inTrouble, lateMs, "late");
+      const isLast = ++handed > trust.network.faults.f || writer === writers.at(-1);
+      const tryNext = (): void => {
+        onLate?.(writer);
+        inTrouble("its receipt is late");
+      };
+      const timer = isLast ? undefined : setTimeout(tryNext, lateMs);
       return settle(trust, { writer, all: writers, signal }, id).finally(() => clearTimeout(timer));
     },
     // The update is ordered already. Another writer could do no more.

@@ -3,9 +3,11 @@ import {
   Avoided,
   askMany,
   InOrder,
+  isTooSlow,
   leastBytesPerMs,
   type Pace,
   ServerError,
+  slowLine,
   stallMs,
 } from "../http/index.ts";
 import { ForkError, StaleError } from "./high-water.ts";
@@ -42,7 +44,8 @@ const failedMs = 30_000;
  * was slower, or failed: then the line is slow, and waiting is better than nothing.
  */
 const paces = [leastBytesPerMs, 16, 4, 1] as const;
-const haste: Pace = { bytesPerMs: leastBytesPerMs, lagMs: 1000 };
+/** A server that lags so far is left for another one, which may be faster. */
+const firstTry: Pace = { bytesPerMs: leastBytesPerMs, lagMs: 1000 };
 /** Milliseconds after which the first pace is tried again. A server that was too slow is ranked last for as long. */
 const patientMs = 600_000;
 
@@ -67,6 +70,8 @@ export class ServerPool {
   readonly #liars = new Set<string>();
   readonly #failed = new Avoided(aWhile(failedMs));
   readonly #tooSlow = new Avoided(aWhile(patientMs));
+  /** Servers that were left at their first try. */
+  readonly #lagged = new Avoided(aWhile(slowLine.ms));
   /** Servers that were late with a small answer, or lacked content. */
   readonly #late = new Avoided(aWhile(failedMs));
   /** Index in {@link paces}, and the time until which it counts. */
@@ -121,9 +126,11 @@ export class ServerPool {
     return paces[this.#step] ?? leastBytesPerMs;
   }
 
-  /** The pace for a long answer while another server may be faster; `undefined` if there is none, or all were slow. */
-  get haste(): Pace | undefined {
-    return this.servers.length > 1 && this.#step === 0 ? haste : undefined;
+  /** The pace at which a server is left for another one, if that is worth a try. Each is left so only once. */
+  firstTryOf(server: string): Pace | undefined {
+    const isWorthIt =
+      this.servers.length > 1 && this.#step === 0 && this.#lagged.count < slowLine.sources;
+    return isWorthIt && !this.#lagged.has(server) ? firstTry : undefined;
   }
 
   /** Milliseconds that a server may take for an answer of this length. */
@@ -141,7 +148,10 @@ export class ServerPool {
     // A 4xx status is a valid answer: the server does not have the content.
     if (error instanceof ServerError && error.status >= 400 && error.status < 500)
       this.rememberLate(server);
-    else (isTooSlow(error) ? this.#tooSlow : this.#failed).failed(server);
+    else if (!isTooSlow(error)) this.#failed.failed(server);
+    else if (this.firstTryOf(server) === undefined) this.#tooSlow.failed(server);
+    // It may have stalled only once.
+    else for (const those of [this.#lagged, this.#failed]) those.failed(server);
     return error instanceof ServerError ? error.message : `${server}: ${reasonOf(error)}`;
   }
 
@@ -227,12 +237,6 @@ export const smallHedgeMs = 700;
 /** Reports that a server's answer is wrong. */
 export function wrong(detail: string): Result<never> {
   return { ok: false, error: { code: "WRONG_BYTES", detail } };
-}
-
-/** Whether bytes came, but too few. Silence is another fault. */
-function isTooSlow(error: unknown): boolean {
-  const { code, cause } = error as { code?: unknown; cause?: { code?: unknown } };
-  return code === "TOO_SLOW" || cause?.code === "TOO_SLOW";
 }
 
 function reasonOf(error: unknown): string {

@@ -27,6 +27,11 @@ export class Avoided {
     return this.#now() < (this.#rows.get(host)?.untilMs ?? 0);
   }
 
+  /** Number of hosts that are avoided now. */
+  get count(): number {
+    return [...this.#rows.keys()].filter((host) => this.has(host)).length;
+  }
+
   failed(host: string): void {
     const before = this.#rows.get(host)?.restMs;
     const restMs = Math.min(before === undefined ? this.#firstMs : 2 * before, this.#longestMs);

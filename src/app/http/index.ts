@@ -4,7 +4,7 @@ export { drop } from "./exchange.ts";
 export { hostOf, isPrivateAddress, outsideOnly } from "./inside.ts";
 export { free, lent } from "./lent.ts";
 export { keepLoginOf, loginFor } from "./logins.ts";
-export { leastBytesPerMs, type Pace, steadily } from "./steady.ts";
+export { isTooSlow, leastBytesPerMs, type Pace, slowLine, steadily } from "./steady.ts";
 export {
   type Ask,
   ask,

@@ -3,6 +3,18 @@ import { CodedError } from "../../core/base/index.ts";
 /** Minimum transfer rate (64 kB/s). A slower server is replaced. */
 export const leastBytesPerMs = 64;
 
+/**
+ * A source that lags is left after a moment, to try another one. Once so many `sources` have lagged, the own line is
+ * probably the cause, and sources get their time for `ms` milliseconds.
+ */
+export const slowLine = { sources: 2, ms: 600_000 } as const;
+
+/** Whether bytes came, but too few. Silence is another fault. */
+export function isTooSlow(error: unknown): boolean {
+  const { code, cause } = error as { code?: unknown; cause?: { code?: unknown } };
+  return code === "TOO_SLOW" || cause?.code === "TOO_SLOW";
+}
+
 /** The slowest transfer that is waited for. */
 export interface Pace {
   readonly bytesPerMs: number;

@@ -1,5 +1,6 @@
 import { CodedError, defined } from "../../core/base/index.ts";
 import type { Submission } from "../../core/consensus/index.ts";
+import { signatureLibrary } from "../../io/signatures/index.ts";
 import { TimePort } from "../committee/index.ts";
 import { type Config, homeOf, isAnyAddress, splitEndpoint } from "../config/index.ts";
 import type { HostStatus } from "../gateway/index.ts";
@@ -135,7 +136,14 @@ class Host {
     const { network, heads } = this.#now;
     const { group, epoch } = network;
     log.info(
-      { role: config.role, ...urls(), group, epoch, height: heads.servedHeight },
+      {
+        role: config.role,
+        ...urls(),
+        group,
+        epoch,
+        height: heads.servedHeight,
+        signatures: signatureLibrary,
+      },
       "host started",
     );
     const { failed } = this;

@@ -95,7 +95,8 @@ export class Desk {
     const { digest, bytes } = record.changes;
     if ((this.#blobs.size(digest) ?? bytes) !== bytes)
       return fail("WRONG_SIZE", "the change list is stored here with another length");
-    const refused = this.#refusal(record);
+    // An update in the order has used its quota already. Its publisher comes again if it is not passed on.
+    const refused = this.#writer.state.pending.has(id) ? undefined : this.#refusal(record);
     if (refused !== undefined) return refused;
     this.#forgetOrdered();
     if (!this.#open.has(id) && !makeRoom(this.#open, this.#ordered))

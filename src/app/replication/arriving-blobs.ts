@@ -4,7 +4,7 @@ import { type Digest, equalBytes, limits } from "../../core/base/index.ts";
 import { chunksDigest } from "../../core/mirror/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
 import { ChunkSums } from "../client/index.ts";
-import { askBytes, askPieces, free, leastBytesPerMs, type Reach } from "../http/index.ts";
+import { askBytes, askPieces, free, leastBytesPerMs, type Reach, stallMs } from "../http/index.ts";
 import type { Part, Parted } from "./pieces.ts";
 import { type Patience, paceOf } from "./wanted.ts";
 
@@ -177,8 +177,13 @@ export class ArrivingBlobs {
     const [from, to] = lacking;
     const { digest } = blob;
     const url = `${source}/.smalti/v1/blobs/${digest}/part?bytes=${from}-${to}`;
-    const deadlineMs = 2 * patience.patienceMs + (to - from) / leastBytesPerMs;
-    const asked = { ...patience, deadlineMs, pace: paceOf(patience), reach: this.#reach };
+    const deadlineMs = patience.patienceMs + stallMs + (to - from) / leastBytesPerMs;
+    const asked = {
+      ...patience,
+      deadlineMs,
+      pace: paceOf(patience, "unbroken"),
+      reach: this.#reach,
+    };
     const pieces = await askPieces(url, to - from, asked);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     if (bytes !== to - from || !arriving.isRight(from, ...pieces))

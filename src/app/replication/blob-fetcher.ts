@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 import { type Digest, limits, Prng } from "../../core/base/index.ts";
 import { BlobError, type BlobStore, StorageError } from "../../io/ports/index.ts";
 import { twoAtOnce } from "../client/index.ts";
-import { Avoided, ServerError, stallMs } from "../http/index.ts";
+import { Avoided, isTooSlow, ServerError, slowLine, stallMs } from "../http/index.ts";
 import { runInSlices } from "../pace/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { ArrivingBlobs } from "./arriving-blobs.ts";
@@ -58,8 +58,10 @@ export class BlobFetcher {
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
   readonly #small: SmallContent;
   readonly #large: LargeContent;
-  /** Sources that were silent, and are asked only after the others. */
+  /** Sources that were silent, slow or wrong, and are asked only after the others. */
   readonly #late = new Avoided(lateMs);
+  /** Sources that sent too slowly. */
+  readonly #lagged = new Avoided({ firstMs: slowLine.ms, longestMs: slowLine.ms });
   readonly #stop = new AbortController();
   readonly #onBytes: (source: string, bytes: number) => void;
 
@@ -87,6 +89,11 @@ export class BlobFetcher {
 
   get isStopped(): boolean {
     return this.#stop.signal.aborted;
+  }
+
+  /** Returns how to treat a source that may be silent for so long: strictly, unless the own line seems slow. */
+  #patience(patienceMs: number): Patience {
+    return { patienceMs, isStrict: patienceMs < stallMs && this.#lagged.count < slowLine.sources };
   }
 
   /** Asks one source once for a large blob of an update that is not ordered yet. Returns whether it is stored then. */
@@ -158,12 +165,13 @@ export class BlobFetcher {
     // Slow sources get more time only once no other one is left.
     for (const source of areAll ? late : [])
       if (missing.size > 0 && !this.isStopped)
-        await this.#fetchFrom(source, { missing, bases: by, patienceMs: patientMs });
+        await this.#fetchFrom(source, { missing, bases: by, ...this.#patience(patientMs) });
     if (missing.size < before) return 0;
     // No source has the rest, so blobs that are wanted only if some source has them are given up.
     if (isAnswered && areAll && late.length === 0)
       await runInSlices(givingUp(missing, (digest) => needOf(digest) !== "yes"));
-    return fruitless + 1;
+    // A round counts only if slow sources had all their time.
+    return late.length > 0 && patientMs < stallMs ? fruitless : fruitless + 1;
   }
 
   /** Fetches as much as possible together with other hosts that want the same. */
@@ -183,14 +191,14 @@ export class BlobFetcher {
       signal: this.#stop.signal,
       fetch: async (source, some, signal) => {
         const asked = [...some.keys()];
-        const by = { missing: some, bases, patienceMs: togetherPatienceMs, signal };
+        const by = { missing: some, bases, ...this.#patience(togetherPatienceMs), signal };
         const isGood = await this.#fetchFrom(source, by);
         for (const digest of asked) if (!some.has(digest)) missing.delete(digest);
         return isGood;
       },
       fetchPart: async (source, part, signal) => {
         const { digest, size } = part.blob;
-        const by = { base: bases.get(digest), patienceMs: togetherPatienceMs, signal };
+        const by = { base: bases.get(digest), ...this.#patience(togetherPatienceMs), signal };
         // Once for each blob: a small change is fetched and stored as such.
         const blob = { digest, size, base: by.base };
         const comparing =
@@ -221,7 +229,7 @@ export class BlobFetcher {
     for (const source of sources) {
       if (missing.size === 0 || this.isStopped) return false;
       if (this.#late.has(source)) continue;
-      const by = { missing, bases, patienceMs: shortPatienceMs };
+      const by = { missing, bases, ...this.#patience(shortPatienceMs) };
       haveAnswered = (await this.#fetchFrom(source, by)) && haveAnswered;
     }
     return haveAnswered;
@@ -280,14 +288,10 @@ export class BlobFetcher {
   /** Records a source's failure. Rethrows errors that are not the source's fault. */
   #onFailure(source: string, error: unknown, missing: number): undefined {
     if (isOwnFault(error)) throw error;
-    if (isSilence(error)) this.#late.failed(source);
+    if (!(error instanceof ServerError)) this.#late.failed(source);
+    if (isTooSlow(error)) this.#lagged.failed(source);
     if (error instanceof BlobError)
       this.#log.warn({ source, reason: error.message }, "content: wrong bytes");
     this.#log.debug({ source, missing, reason: String(error) }, "content: source failed");
   }
-}
-
-/** Whether the source gave no answer, or stopped in the middle of one. */
-function isSilence(error: unknown): boolean {
-  return !(error instanceof ServerError) && !(error instanceof BlobError);
 }

@@ -88,6 +88,7 @@ export class ContentSwarm {
     let before = Number.POSITIVE_INFINITY;
     const share = shareOf(of.pieces);
     const failedIn = new Map<string, number>();
+    const outrun = new Set<string>();
     for (let round = 0; missing.size > 0 && !isOver(); round++) {
       const wanted = await this.#wanted(of);
       // What is still missing can be fetched only as a whole.
@@ -101,18 +102,24 @@ export class ContentSwarm {
       }
       before = wanted.length;
       const isDoubted = (source: string): boolean =>
+        outrun.has(source) ||
         round - (failedIn.get(source) ?? Number.NEGATIVE_INFINITY) <= doubtedRounds;
       const holders = await this.#holders(changes, wanted, { share, isDoubted });
       const plan = rarestFirst(wanted, holders, { random: this.#random, room: roomBytes });
       for (const source of plan.keys()) failedIn.set(source, round);
-      for (const source of await this.#fetchAll(plan, of)) failedIn.delete(source);
+      for (const source of await this.#fetchAll(plan, of, outrun)) failedIn.delete(source);
     }
   }
 
-  /** Fetches from all sources of a round. Returns those that delivered all their pieces. */
+  /**
+   * Fetches from all sources of a round. Returns those that delivered all their pieces. It adds to `outrun` those that were
+   * left for being far slower than others. Such a source is asked again only if the faster ones offer little, so it is not
+   * left a second time.
+   */
   async #fetchAll(
     plan: Iterable<readonly [source: string, pieces: readonly number[]]>,
     of: Together,
+    outrun: Set<string>,
   ): Promise<readonly string[]> {
     const good: string[] = [];
     const transfers = Array.from(plan, ([source, asked]) => {
@@ -120,9 +127,14 @@ export class ContentSwarm {
       const run = async (signal: AbortSignal): Promise<boolean> => {
         const isGood = await this.#fetchFrom(source, pieces, { ...of, signal });
         if (isGood) good.push(source);
+        else if (signal.aborted) outrun.add(source);
         return isGood;
       };
-      return { weight: pieces.reduce((sum, piece) => sum + weightOf(piece), 0), run };
+      return {
+        weight: pieces.reduce((sum, piece) => sum + weightOf(piece), 0),
+        isSpared: outrun.has(source),
+        run,
+      };
     });
     await sideBySide(transfers, of.signal);
     return good;

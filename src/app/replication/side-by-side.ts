@@ -2,13 +2,15 @@ import { setMaxListeners } from "node:events";
 import { CodedError } from "../../core/base/index.ts";
 import { stopWith } from "../http/index.ts";
 
-/** A transfer may take `times` as long as it would at the pace of the fastest one, and `leadMs` milliseconds more. */
+/** A transfer may take `times` as long as the fastest one would for its bytes, and `leadMs` milliseconds more. */
 const allowed = { times: 8, leadMs: 3000 };
 
 /** A transfer from one source. */
 export interface Transfer {
   /** What it brings, in bytes; more than 0. */
   readonly weight: number;
+  /** Whether it is never aborted for being slower than others. */
+  readonly isSpared: boolean;
   /** Returns whether the source delivered. It must end soon after `signal` aborts. */
   run(signal: AbortSignal): Promise<boolean>;
 }
@@ -24,13 +26,12 @@ export async function sideBySide(
   const startedMs = performance.now();
   const all = transfers.map((transfer) => ({ ...transfer, stop: stopWith(signal) }));
   const timers: NodeJS.Timeout[] = [];
-  const limitBy = (pace: Transfer): void => {
+  const limitBy = (done: Transfer): void => {
     const tookMs = performance.now() - startedMs;
-    for (const { weight, stop } of all) {
+    for (const { weight, stop } of all.filter(({ isSpared }) => !isSpared)) {
       // Less to send takes no less time: a part of it is the way there and back.
-      const dueMs = allowed.leadMs + allowed.times * tookMs * Math.max(1, weight / pace.weight);
-      const cut = (): void =>
-        stop.abort(new CodedError("TOO_SLOW", "other sources are far faster"));
+      const dueMs = allowed.leadMs + allowed.times * tookMs * Math.max(1, weight / done.weight);
+      const cut = (): void => stop.abort(new CodedError("ABORTED", "other sources are far faster"));
       timers.push(setTimeout(cut, Math.min(dueMs - tookMs, 2 ** 31 - 1)));
     }
   };

@@ -1,13 +1,11 @@
 import type { Digest } from "../../core/base/index.ts";
 import type { BlobStore } from "../../io/ports/index.ts";
-import { askBulk, groupsOf, type Reach, stallMs } from "../http/index.ts";
+import { askBulk, groupsOf, type Reach } from "../http/index.ts";
 import { checkSize, isOwnFault, type Patience, paceOf } from "./wanted.ts";
 
 const bulkCount = 512;
 const bulkParallel = 3;
 const storeBatchBytes = 4 * 1024 * 1024;
-/** Least pace once no faster source is left. Unlike a large blob, a small one cannot be continued where it broke off. */
-const patientPace = { bytesPerMs: 2, lagMs: stallMs };
 
 interface SmallFetch extends Patience {
   readonly missing: Map<Digest, number>;
@@ -56,8 +54,7 @@ export class SmallContent {
         missing.delete(digest);
       }
     };
-    const pace = patience.patienceMs < stallMs ? paceOf(patience) : patientPace;
-    const asked = { ...patience, pace, reach: this.#reach };
+    const asked = { ...patience, pace: paceOf(patience, "unbroken"), reach: this.#reach };
     try {
       for await (const item of askBulk(source, "blobs", digests, asked)) {
         batch.push(item);

@@ -1,7 +1,7 @@
 import { type Digest, limits, type Steps } from "../../core/base/index.ts";
 import type { ChangeList } from "../../core/mirror/index.ts";
 import { StorageError } from "../../io/ports/index.ts";
-import { leastBytesPerMs, type Pace } from "../http/index.ts";
+import { leastBytesPerMs, type Pace, stallMs } from "../http/index.ts";
 import type { Piece } from "./pieces.ts";
 
 /** Digest of a blob → digest of a stored one that probably shares most of its bytes. */
@@ -97,15 +97,27 @@ export function basesOf(changes: ChangeList, before: Before): Bases {
 
 /** How long to wait for a source. */
 export interface Patience {
-  /** For so many milliseconds it may be silent, or lag behind the least pace. */
+  /** For so many milliseconds it may be silent. */
   readonly patienceMs: number;
+  /** Whether it may also lag behind the usual pace for that long only, because another source may be faster. */
+  readonly isStrict?: boolean;
   /** Ends the transfer. */
   readonly signal?: AbortSignal;
 }
 
+/** Least pace of a transfer that cannot be continued where it broke off, bytes per millisecond. */
+const unbrokenBytesPerMs = 1;
+
 /** The pace that a source must keep. */
-export function paceOf({ patienceMs }: Patience): Pace {
-  return { bytesPerMs: leastBytesPerMs, lagMs: patienceMs };
+export function paceOf(
+  { patienceMs, isStrict = false }: Patience,
+  kind: "resumable" | "unbroken",
+): Pace {
+  if (isStrict) return { bytesPerMs: leastBytesPerMs, lagMs: patienceMs };
+  return {
+    bytesPerMs: kind === "resumable" ? leastBytesPerMs : unbrokenBytesPerMs,
+    lagMs: stallMs,
+  };
 }
 
 /** Whether an error of a transfer is not the fault of its source, so that another one would not help. */

@@ -1,1 +1,1 @@
-export { SodiumVerifier, sodiumSigner } from "./sodium.ts";
+export { SodiumVerifier, signatureLibrary, sodiumSigner } from "./sodium.ts";

@@ -2,9 +2,10 @@ import sodium from "sodium-native";
 import { assert, isPublicKey, type PublicKey, toHex } from "../../core/base/index.ts";
 import { Ed25519Verifier, type Signer, type Verifier } from "../../core/crypto/index.ts";
 
-/** Ed25519 by libsodium, which is twice as fast as OpenSSL (`docs/decisions/56-libsodium.md`). */
-
 const isLoaded = sodium.crypto_sign_BYTES !== undefined;
+
+/** The library for Ed25519 on this machine. libsodium is twice as fast (`docs/decisions/56-libsodium.md`). */
+export const signatureLibrary: "libsodium" | "openssl" = isLoaded ? "libsodium" : "openssl";
 
 /** Longer messages are left to OpenSSL. What hosts sign often is a digest, or a checkpoint. */
 const messageBytesMax = 1024;
