@@ -119,8 +119,12 @@ function unitFiles(directory) {
 
 /** Source files → the tests nearest to them, quickest first. These run before all others. */
 const near = [
+  [/signatures|browser\/crypto/, ["signatures"]],
+  [/side-by-side|blob-fetcher|small-content|server-pool/, ["slow-sources", "content-fetcher"]],
   [/large-intake|lent-answers|client\/overlap|arriving-blobs/, ["large-intake", "arriving-blobs"]],
   [/hash-pool/, ["hash-pool"]],
+  [/publish-desk/, ["publish-desk", "desk-room"]],
+  [/storage\/state-store/, ["ports", "state-store"]],
   [/base\/overlay/, ["overlay"]],
   [/bare-requests/, ["bare-requests"]],
   [/content-swarm|replication\/offers/, ["content-swarm"]],

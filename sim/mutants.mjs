@@ -1809,8 +1809,8 @@ export const mutants = [
   },
   {
     file: "app/replication/blob-fetcher.js",
-    find: " && this.#lagged.count < slowLine.sources",
-    put: "",
+    find: "this.#lagged.count < slowLine.sources",
+    put: "true",
     says: "a host on a slow line leaves every source",
   },
   {
@@ -1818,5 +1818,11 @@ export const mutants = [
     find: "this.#writer.state.pending.has(id) ? undefined : ",
     put: "",
     says: "a second writer refuses an update for the quota that it has used",
+  },
+  {
+    file: "app/replication/content-swarm.js",
+    find: "outrun.add(source);",
+    put: ";",
+    says: "a source that was far slower is asked again and again",
   },
 ];

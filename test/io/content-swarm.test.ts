@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, describe, mock, test } from "node:test";
@@ -256,6 +257,37 @@ describe("fetching an update from several sources", () => {
     assert.equal(missing.size, 0);
     assert.ok(asked.stingy < 8, `${asked.stingy} rounds`);
     assert.equal(Math.max(...asked.other), 512);
+  });
+
+  test("a source that was far slower is not asked again while another one offers enough", async (t) => {
+    const urls = [(await sourceOf("silent")).url, (await sourceOf("silent")).url];
+    const pieces = Array.from({ length: 20_000 }, (_, i) => ({
+      digest: digestOf(Buffer.from(`${i}`)),
+      size: 4,
+    }));
+    const missing = new Map(pieces.map(({ digest, size }) => [digest, size]));
+    const now = performance.now.bind(performance);
+    let [aheadMs, slowlyAsked] = [0, 0];
+    t.mock.method(performance, "now", () => now() + aheadMs);
+    const sources = { near: () => urls, anchors: () => [] };
+    await new ContentSwarm(sources, new ArrivingBlobs(new SimBlobStore())).run(ref.digest, {
+      ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
+      fetch: async (source, wanted, signal) => {
+        if (source === urls[0]) {
+          slowlyAsked++;
+          await once(signal, "abort");
+          // By the next round, it is not avoided any more.
+          setImmediate(() => {
+            aheadMs += 2000;
+          });
+          return false;
+        }
+        for (const digest of wanted.keys()) missing.delete(digest);
+        wanted.clear();
+        return true;
+      },
+    });
+    assert.deepEqual([missing.size, slowlyAsked], [0, 1]);
   });
 
   test("every honest source delivers a share", async () => {

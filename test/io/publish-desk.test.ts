@@ -50,3 +50,19 @@ test("an update submitted while the epoch ends is refused, not reported as order
   assert.deepEqual(ordered, []);
   whyNot = undefined;
 });
+
+test("the content of an update in the order is taken, although a new update would be refused", async () => {
+  const alice = signer("alice");
+  const changes = { digest: sha256(Buffer.from("changes")), bytes: 7 };
+  const record = { group: network.group, publisher: alice.publicKey, tree: "demo", changes };
+  const update = signUpdate({ ...record, nonce: "00".repeat(16) }, alice);
+  const pending = new Map();
+  const state = { ...initialState(network), pending };
+  const writer = { state, hasOutcome: () => false } as unknown as DeskWriter;
+  const blobs = { has: () => false, size: () => undefined } as unknown as BlobStore;
+  const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
+  const desk = new Desk(verifier, () => parts);
+  assert.equal((await desk.open(update.wire)).ok, false);
+  pending.set(update.id, {});
+  assert.equal((await desk.open(update.wire)).ok, true);
+});

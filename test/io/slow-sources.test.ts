@@ -207,7 +207,23 @@ test("a host on a slow line tries two sources, and from then on waits for one", 
   assert.equal(line.asked, 2 + all.length);
 });
 
-test("so does a client, although each answer that it leaves has brought something", async (t) => {
+test("the only source that has a blob gets its time, however long the others take to deny it", async (t) => {
+  const bytes = bytesOf(1, 50_000);
+  const line = await slowLineTo(t, [bytes]);
+  const empty = createServer((_, response) => void setTimeout(() => response.end(), 400));
+  await new Promise<void>((done) => empty.listen(0, "127.0.0.1", done));
+  t.after(() => empty.close().closeAllConnections());
+  const others = [..."abc"].map(
+    (name) => `http://127.0.0.1:${(empty.address() as AddressInfo).port}/${name}`,
+  );
+  const [hint = ""] = line.urls;
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => [hint, ...others] });
+  await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint, needOf: () => "if-there" });
+  assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 2]);
+});
+
+test("a client on a slow line tries two servers, although each answer that it leaves has brought something", async (t) => {
   const all = Array.from({ length: 150 }, (_, i) => bytesOf(i, 1000));
   const line = await slowLineTo(t, all);
   const missing = new Set(all.map(digestOf));

@@ -181,7 +181,7 @@ export class ArrivingBlobs {
     const asked = {
       ...patience,
       deadlineMs,
-      pace: paceOf(patience, "unbroken"),
+      pace: paceOf(patience, "short"),
       reach: this.#reach,
     };
     const pieces = await askPieces(url, to - from, asked);

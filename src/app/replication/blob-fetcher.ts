@@ -91,9 +91,9 @@ export class BlobFetcher {
     return this.#stop.signal.aborted;
   }
 
-  /** Returns how to treat a source that may be silent for so long: strictly, unless the own line seems slow. */
-  #patience(patienceMs: number): Patience {
-    return { patienceMs, isStrict: patienceMs < stallMs && this.#lagged.count < slowLine.sources };
+  /** Whether it is worth leaving a source that lags: the own line does not seem slow. */
+  get #isStrict(): boolean {
+    return this.#lagged.count < slowLine.sources;
   }
 
   /** Asks one source once for a large blob of an update that is not ordered yet. Returns whether it is stored then. */
@@ -118,8 +118,6 @@ export class BlobFetcher {
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
   ): Promise<void> {
     let [backoff, fruitless, poorRounds] = [retryMs.first, 0, 0];
-    // The hinted source has the content first. If it holds on to it, others will soon get it from the publisher.
-    let patientMs = hint === undefined ? stallMs : 2 * shortPatienceMs;
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
@@ -128,8 +126,7 @@ export class BlobFetcher {
     while (missing.size > 0 && !this.isStopped && isWanted()) {
       const before = missing.size;
       const sources = this.#order(hint, poorRounds);
-      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless, patientMs });
-      patientMs = Math.min(2 * patientMs, stallMs);
+      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless });
       poorRounds = before - missing.size < poor.share * before ? poorRounds + 1 : 0;
       backoff = fruitless === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
       if (missing.size === 0) return;
@@ -147,31 +144,27 @@ export class BlobFetcher {
       bases,
       needOf,
       fruitless,
-      patientMs,
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
       readonly needOf: NonNullable<Wanted["needOf"]>;
       readonly fruitless: number;
-      readonly patientMs: number;
     },
   ): Promise<number> {
     await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless)));
     const before = missing.size;
     const by = fruitless < fruitlessMax ? bases : noBases;
     const areAll = this.#sources().every((source) => sources.includes(source));
-    const isAnswered = await this.#askBriefly(sources, { missing, bases: by });
-    const late = sources.filter((source) => this.#late.has(source));
+    const { late, haveAnswered } = await this.#askBriefly(sources, { missing, bases: by });
     // Slow sources get more time only once no other one is left.
     for (const source of areAll ? late : [])
       if (missing.size > 0 && !this.isStopped)
-        await this.#fetchFrom(source, { missing, bases: by, ...this.#patience(patientMs) });
+        await this.#fetchFrom(source, { missing, bases: by, patienceMs: stallMs });
     if (missing.size < before) return 0;
     // No source has the rest, so blobs that are wanted only if some source has them are given up.
-    if (isAnswered && areAll && late.length === 0)
+    if (haveAnswered && areAll)
       await runInSlices(givingUp(missing, (digest) => needOf(digest) !== "yes"));
-    // A round counts only if slow sources had all their time.
-    return late.length > 0 && patientMs < stallMs ? fruitless : fruitless + 1;
+    return fruitless + 1;
   }
 
   /** Fetches as much as possible together with other hosts that want the same. */
@@ -185,20 +178,27 @@ export class BlobFetcher {
   ): Promise<void> {
     const { missing, bases, isWanted } = of;
     const compared = new Map<Digest, Promise<void>>();
+    // A source that has failed is asked again when the others offer little, so leaving it again would not help.
+    const failed = new Set<string>();
+    const patienceWith = (source: string, signal: AbortSignal): Patience => ({
+      ...{ patienceMs: togetherPatienceMs, signal },
+      isStrict: this.#isStrict && !failed.has(source),
+    });
     await this.#swarm?.run(changes, {
       ...{ pieces, missing },
       isOver: () => this.isStopped || !isWanted(),
       signal: this.#stop.signal,
       fetch: async (source, some, signal) => {
         const asked = [...some.keys()];
-        const by = { missing: some, bases, ...this.#patience(togetherPatienceMs), signal };
+        const by = { missing: some, bases, ...patienceWith(source, signal) };
         const isGood = await this.#fetchFrom(source, by);
         for (const digest of asked) if (!some.has(digest)) missing.delete(digest);
+        if (!isGood) failed.add(source);
         return isGood;
       },
       fetchPart: async (source, part, signal) => {
         const { digest, size } = part.blob;
-        const by = { base: bases.get(digest), ...this.#patience(togetherPatienceMs), signal };
+        const by = { base: bases.get(digest), ...patienceWith(source, signal) };
         // Once for each blob: a small change is fetched and stored as such.
         const blob = { digest, size, base: by.base };
         const comparing =
@@ -214,25 +214,29 @@ export class BlobFetcher {
         }
         const bringing = this.arriving.bring(source, part, by);
         const bytes = await bringing.catch((error) => this.#onFailure(source, error, 1));
-        if (bytes !== undefined) this.#onBytes(source, bytes);
+        if (bytes === undefined) failed.add(source);
+        else this.#onBytes(source, bytes);
         return bytes !== undefined;
       },
     });
   }
 
-  /** Asks the sources in order with a short time-out, except late ones. Returns whether all that were asked answered. */
+  /** Asks the sources in order with a short time-out. Returns those that are late, or were skipped for that. */
   async #askBriefly(
     sources: readonly string[],
     { missing, bases }: Pick<Fetch, "missing" | "bases">,
-  ): Promise<boolean> {
+  ): Promise<{ readonly late: readonly string[]; readonly haveAnswered: boolean }> {
+    const late: string[] = [];
     let haveAnswered = true;
     for (const source of sources) {
-      if (missing.size === 0 || this.isStopped) return false;
-      if (this.#late.has(source)) continue;
-      const by = { missing, bases, ...this.#patience(shortPatienceMs) };
-      haveAnswered = (await this.#fetchFrom(source, by)) && haveAnswered;
+      if (missing.size === 0 || this.isStopped) return { late, haveAnswered: false };
+      const by = { missing, bases, patienceMs: shortPatienceMs, isStrict: this.#isStrict };
+      if (!this.#late.has(source) && (await this.#fetchFrom(source, by))) continue;
+      haveAnswered = false;
+      // Looked at now: by the end of the round, a first delay is forgiven.
+      if (this.#late.has(source)) late.push(source);
     }
-    return haveAnswered;
+    return { late, haveAnswered };
   }
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {

@@ -128,7 +128,7 @@ export class LargeContent {
     const part = { ...patience, start: offset, end: size };
     const { body, from } = await this.#bytesFrom(source, blob, part);
     await this.#intake
-      .putLarge({ ...whole, offset: from }, steadily(lent(body), paceOf(patience, "resumable")))
+      .putLarge({ ...whole, offset: from }, steadily(lent(body), paceOf(patience, "large")))
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
   }
@@ -165,7 +165,7 @@ export class LargeContent {
       await putSpliced(
         this.#blobs,
         { digest, size, offset: 0, splice },
-        steadily(middle, paceOf(patience, "resumable")),
+        steadily(middle, paceOf(patience, "large")),
       );
       this.#onBytes(source, end - prefix);
       return true;

@@ -49,6 +49,8 @@ export interface Neighbourly {
 
 /** Exchanges progress and addresses with other hosts of the network, readers and writers, through all epochs. */
 export class Neighbours {
+  /** Name under which sources keep a place for this host. A new one in each epoch would take a new place each time. */
+  readonly followerName: string = randomBytes(8).toString("hex");
   readonly places: Places;
   /** The mirrors that this host audits, if it is a writer. */
   readonly roll: AuditRoll | undefined;

@@ -1,4 +1,3 @@
-import { randomBytes } from "node:crypto";
 import { type Fault, limits, type Result } from "../../core/base/index.ts";
 import {
   type Ask,
@@ -61,13 +60,13 @@ export class NewsAsker {
     readonly taker: NewsTaker;
     readonly log: Log;
     /** Set if some sources are hosts that this one learnt of from others. These serve a limited number of followers. */
-    readonly neighbours: Pick<Neighbours, "reach"> | undefined;
+    readonly neighbours: Pick<Neighbours, "reach" | "followerName"> | undefined;
   }) {
     this.#reach = of.neighbours?.reach;
     this.#broadcast = of.broadcast;
     this.#taker = of.taker;
     this.#log = of.log;
-    this.#name = of.neighbours !== undefined ? randomBytes(8).toString("hex") : undefined;
+    this.#name = of.neighbours?.followerName;
   }
 
   get signal(): AbortSignal {

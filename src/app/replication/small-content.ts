@@ -54,7 +54,7 @@ export class SmallContent {
         missing.delete(digest);
       }
     };
-    const asked = { ...patience, pace: paceOf(patience, "unbroken"), reach: this.#reach };
+    const asked = { ...patience, pace: paceOf(patience, "short"), reach: this.#reach };
     try {
       for await (const item of askBulk(source, "blobs", digests, asked)) {
         batch.push(item);

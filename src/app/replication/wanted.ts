@@ -105,17 +105,14 @@ export interface Patience {
   readonly signal?: AbortSignal;
 }
 
-/** Least pace of a transfer that cannot be continued where it broke off, bytes per millisecond. */
-const unbrokenBytesPerMs = 1;
+/** Least pace of a short answer, which has a deadline too, bytes per millisecond. */
+const shortBytesPerMs = 1;
 
 /** The pace that a source must keep. */
-export function paceOf(
-  { patienceMs, isStrict = false }: Patience,
-  kind: "resumable" | "unbroken",
-): Pace {
+export function paceOf({ patienceMs, isStrict = false }: Patience, kind: "large" | "short"): Pace {
   if (isStrict) return { bytesPerMs: leastBytesPerMs, lagMs: patienceMs };
   return {
-    bytesPerMs: kind === "resumable" ? leastBytesPerMs : unbrokenBytesPerMs,
+    bytesPerMs: kind === "large" ? leastBytesPerMs : shortBytesPerMs,
     lagMs: stallMs,
   };
 }
