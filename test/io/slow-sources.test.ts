@@ -210,7 +210,9 @@ test("a host on a slow line tries two sources, and from then on waits for one", 
 test("the only source that has a blob gets its time, however long the others take to deny it", async (t) => {
   const bytes = bytesOf(1, 50_000);
   const line = await slowLineTo(t, [bytes]);
-  const empty = createServer((_, response) => void setTimeout(() => response.end(), 400));
+  const empty = createServer(
+    (_, response) => void setTimeout(() => response.writeHead(404).end(), 400),
+  );
   await new Promise<void>((done) => empty.listen(0, "127.0.0.1", done));
   t.after(() => empty.close().closeAllConnections());
   const others = [..."abc"].map(
@@ -221,6 +223,24 @@ test("the only source that has a blob gets its time, however long the others tak
   const fetcher = new BlobFetcher({ ...parts, sources: () => [hint, ...others] });
   await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint, needOf: () => "if-there" });
   assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 2]);
+});
+
+test("a writer that falsely says it has the content interrupts a slow transfer once", async (t) => {
+  const bytes = bytesOf(1, 50_000);
+  const line = await slowLineTo(t, [bytes]);
+  // It answers 200 to every request, and sends nothing.
+  const liar = createServer((_, response) => response.end());
+  await new Promise<void>((done) => liar.listen(0, "127.0.0.1", done));
+  t.after(() => liar.close().closeAllConnections());
+  const [hint = ""] = line.urls;
+  const sources = [hint, `http://127.0.0.1:${(liar.address() as AddressInfo).port}`];
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  await new BlobFetcher({ ...parts, sources: () => sources }).fetch(
+    [[digestOf(bytes), bytes.length]],
+    { hint },
+  );
+  // A brief and a patient try, and after the interruption another patient one, perhaps after a brief one.
+  assert.ok([3, 4].includes(line.asked), `${line.asked} requests`);
 });
 
 test("a client on a slow line tries two servers, although each answer that it leaves has brought something", async (t) => {

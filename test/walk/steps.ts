@@ -32,7 +32,7 @@ async function appendWith(world: World, callers: number, random: Prng): Promise<
 }
 
 /** Time within which an update must be published, and then at every honest host, whatever a liar does, milliseconds. */
-const soonMs = 40_000;
+const soonMs = 14_000;
 
 async function reachesAll(world: World): Promise<void> {
   const honest = world.hosts.filter(

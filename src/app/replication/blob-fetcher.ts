@@ -2,11 +2,12 @@ import { setMaxListeners } from "node:events";
 import { type Digest, limits, Prng } from "../../core/base/index.ts";
 import { BlobError, type BlobStore, StorageError } from "../../io/ports/index.ts";
 import { twoAtOnce } from "../client/index.ts";
-import { Avoided, isTooSlow, ServerError, slowLine, stallMs } from "../http/index.ts";
+import { Avoided, isTooSlow, ServerError, slowLine, stallMs, stopWith } from "../http/index.ts";
 import { runInSlices } from "../pace/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { ArrivingBlobs } from "./arriving-blobs.ts";
 import { type ContentSources, ContentSwarm } from "./content-swarm.ts";
+import { untilElsewhere } from "./elsewhere.ts";
 import { LargeContent } from "./large-content.ts";
 import { missingBlobs } from "./missing-blobs.ts";
 import { SmallContent } from "./small-content.ts";
@@ -118,6 +119,8 @@ export class BlobFetcher {
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
   ): Promise<void> {
     let [backoff, fruitless, poorRounds] = [retryMs.first, 0, 0];
+    // The hinted source has the content first. If it holds on to it, others will soon get it from the publisher.
+    const later = new Set(hint === undefined ? [] : this.#sources().filter((one) => one !== hint));
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
@@ -126,7 +129,7 @@ export class BlobFetcher {
     while (missing.size > 0 && !this.isStopped && isWanted()) {
       const before = missing.size;
       const sources = this.#order(hint, poorRounds);
-      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless });
+      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless, later });
       poorRounds = before - missing.size < poor.share * before ? poorRounds + 1 : 0;
       backoff = fruitless === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
       if (missing.size === 0) return;
@@ -144,11 +147,13 @@ export class BlobFetcher {
       bases,
       needOf,
       fruitless,
+      later,
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
       readonly needOf: NonNullable<Wanted["needOf"]>;
       readonly fruitless: number;
+      readonly later: Set<string>;
     },
   ): Promise<number> {
     await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless)));
@@ -159,7 +164,7 @@ export class BlobFetcher {
     // Slow sources get more time only once no other one is left.
     for (const source of areAll ? late : [])
       if (missing.size > 0 && !this.isStopped)
-        await this.#fetchFrom(source, { missing, bases: by, patienceMs: stallMs });
+        await this.#askPatiently(source, { missing, bases: by }, later);
     if (missing.size < before) return 0;
     // No source has the rest, so blobs that are wanted only if some source has them are given up.
     if (haveAnswered && areAll)
@@ -198,24 +203,26 @@ export class BlobFetcher {
       },
       fetchPart: async (source, part, signal) => {
         const { digest, size } = part.blob;
-        const by = { base: bases.get(digest), ...patienceWith(source, signal) };
+        const base = bases.get(digest);
+        const onFailure = (error: unknown): undefined => {
+          failed.add(source);
+          return this.#onFailure(source, error, 1);
+        };
         // Once for each blob: a small change is fetched and stored as such.
-        const blob = { digest, size, base: by.base };
         const comparing =
           compared.get(digest) ??
           this.#large
-            .fetchIfClose(source, blob, by)
-            .catch((error) => this.#onFailure(source, error, 1));
+            .fetchIfClose(source, { digest, size, base }, patienceWith(source, signal))
+            .catch(onFailure);
         compared.set(digest, comparing);
         await comparing;
         if (this.#blobs.size(digest) === size) {
           missing.delete(digest);
           return true;
         }
-        const bringing = this.arriving.bring(source, part, by);
-        const bytes = await bringing.catch((error) => this.#onFailure(source, error, 1));
-        if (bytes === undefined) failed.add(source);
-        else this.#onBytes(source, bytes);
+        const by = { base, ...patienceWith(source, signal) };
+        const bytes = await this.arriving.bring(source, part, by).catch(onFailure);
+        if (bytes !== undefined) this.#onBytes(source, bytes);
         return bytes !== undefined;
       },
     });
@@ -237,6 +244,28 @@ export class BlobFetcher {
       if (this.#late.has(source)) late.push(source);
     }
     return { late, haveAnswered };
+  }
+
+  /** Gives a slow source its time, unless the content turns up meanwhile: here, or at one of the `later` sources. */
+  async #askPatiently(
+    source: string,
+    { missing, bases }: Pick<Fetch, "missing" | "bases">,
+    later: Set<string>,
+  ): Promise<void> {
+    const stop = stopWith(this.#stop.signal);
+    const { signal } = stop;
+    setMaxListeners(0, signal);
+    if (later.size > 0 && this.#isStrict && !later.has(source))
+      untilElsewhere(missing, { blobs: this.#blobs, sources: later, signal }).then(
+        stop.abort,
+        stop.abort,
+      );
+    try {
+      await this.#fetchFrom(source, { missing, bases, patienceMs: stallMs, signal });
+    } finally {
+      stop.abort();
+      stop.end();
+    }
   }
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {
