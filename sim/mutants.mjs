@@ -1767,7 +1767,7 @@ export const mutants = [
   },
   {
     file: "app/replication/blob-fetcher.js",
-    find: "areAll ? late : []",
+    find: "isLastResort ? late : []",
     put: "late",
     says: "a reader waits patiently for a neighbour before it asks a writer",
   },

@@ -225,6 +225,31 @@ test("the only source that has a blob gets its time, however long the others tak
   assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 2]);
 });
 
+test("a writer leaves one that drips as another one gets the content, step by step", {
+  timeout: 14_000,
+}, async (t) => {
+  const hint = (await sourceOf(t, 0, "drips")).url;
+  const all = [...small];
+  let has = 0;
+  const other = createServer(async (request, response) => {
+    // Each time that somebody looks, the publisher has uploaded another half.
+    if (request.method === "HEAD") has += all.length / 2;
+    const asked =
+      request.method === "HEAD" ? [] : ((await json(request)) as { digests: Digest[] }).digests;
+    for (const [digest, bytes] of all.slice(0, has))
+      if (asked.includes(digest)) response.write(Buffer.concat([bulkHead(digest, 100), bytes]));
+    response.end();
+  });
+  await new Promise<void>((done) => other.listen(0, "127.0.0.1", done));
+  t.after(() => other.close().closeAllConnections());
+  const sources = [hint, `http://127.0.0.1:${(other.address() as AddressInfo).port}`];
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => sources });
+  t.after(() => fetcher.stop());
+  await fetcher.fetch(wanted, { hint });
+  assert.ok(all.every(([digest]) => parts.blobs.has(digest)));
+});
+
 test("a writer that falsely says it has the content interrupts a slow transfer once", async (t) => {
   const bytes = bytesOf(1, 50_000);
   const line = await slowLineTo(t, [bytes]);

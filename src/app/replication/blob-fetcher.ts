@@ -38,6 +38,7 @@ const lateMs = { firstMs: 1000, longestMs: 30_000 };
 
 /** Near sources are asked alone until so many rounds in a row have each brought less than a `share` of what was missing. */
 const poor = { rounds: 2, share: 1 / 16 };
+const isPoor = (before: number, after: number): boolean => before - after < poor.share * before;
 const retryMs = { first: 200, longest: 5000 };
 
 /** Where blobs come from, and where they go. */
@@ -119,8 +120,7 @@ export class BlobFetcher {
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
   ): Promise<void> {
     let [backoff, fruitless, poorRounds] = [retryMs.first, 0, 0];
-    // The hinted source has the content first. If it holds on to it, others will soon get it from the publisher.
-    const later = new Set(hint === undefined ? [] : this.#sources().filter((one) => one !== hint));
+    let later = this.#laterThan(hint);
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
@@ -130,13 +130,20 @@ export class BlobFetcher {
       const before = missing.size;
       const sources = this.#order(hint, poorRounds);
       fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless, later });
-      poorRounds = before - missing.size < poor.share * before ? poorRounds + 1 : 0;
+      poorRounds = isPoor(before, missing.size) ? poorRounds + 1 : 0;
+      // One that gave a good part has not lied, and may get the rest too.
+      if (poorRounds === 0) later = this.#laterThan(hint);
       backoff = fruitless === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
       if (missing.size === 0) return;
       await this.#sleep(backoff);
       // A publisher may have uploaded some of it in the meantime.
       missing = await this.#missing(missing);
     }
+  }
+
+  /** The hinted source has the content first. If it holds on to it, these will soon get it from the publisher. */
+  #laterThan(hint: string | undefined): Set<string> | undefined {
+    return hint === undefined ? undefined : new Set(this.#sources().filter((one) => one !== hint));
   }
 
   /** Asks the sources once. Returns the number of consecutive rounds without progress. */
@@ -153,7 +160,7 @@ export class BlobFetcher {
       readonly bases: Bases;
       readonly needOf: NonNullable<Wanted["needOf"]>;
       readonly fruitless: number;
-      readonly later: Set<string>;
+      readonly later: Set<string> | undefined;
     },
   ): Promise<number> {
     await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless)));
@@ -162,9 +169,8 @@ export class BlobFetcher {
     const areAll = this.#sources().every((source) => sources.includes(source));
     const { late, haveAnswered } = await this.#askBriefly(sources, { missing, bases: by });
     // Slow sources get more time only once no other one is left.
-    for (const source of areAll ? late : [])
-      if (missing.size > 0 && !this.isStopped)
-        await this.#askPatiently(source, { missing, bases: by }, later);
+    const isLastResort = areAll && isPoor(before, missing.size);
+    await this.#askPatiently(isLastResort ? late : [], { missing, bases: by }, later);
     if (missing.size < before) return 0;
     // No source has the rest, so blobs that are wanted only if some source has them are given up.
     if (haveAnswered && areAll)
@@ -246,24 +252,24 @@ export class BlobFetcher {
     return { late, haveAnswered };
   }
 
-  /** Gives a slow source its time, unless the content turns up meanwhile: here, or at one of the `later` sources. */
+  /** Gives slow sources their time, until the content turns up: here, or at one of the `later` sources. */
   async #askPatiently(
-    source: string,
+    sources: readonly string[],
     { missing, bases }: Pick<Fetch, "missing" | "bases">,
-    later: Set<string>,
+    later: Set<string> | undefined,
   ): Promise<void> {
+    if (sources.length === 0 || missing.size === 0) return;
     const stop = stopWith(this.#stop.signal);
-    const { signal } = stop;
+    const { signal, abort } = stop;
     setMaxListeners(0, signal);
-    if (later.size > 0 && this.#isStrict && !later.has(source))
-      untilElsewhere(missing, { blobs: this.#blobs, sources: later, signal }).then(
-        stop.abort,
-        stop.abort,
-      );
+    if (later !== undefined && this.#isStrict)
+      untilElsewhere(missing, { blobs: this.#blobs, sources: later, signal }).then(abort, abort);
     try {
-      await this.#fetchFrom(source, { missing, bases, patienceMs: stallMs, signal });
+      for (const source of sources)
+        if (missing.size > 0 && !signal.aborted)
+          await this.#fetchFrom(source, { missing, bases, patienceMs: stallMs, signal });
     } finally {
-      stop.abort();
+      abort();
       stop.end();
     }
   }
