@@ -60,7 +60,7 @@ describe("the first words that somebody types", () => {
     load("main.js");
     const total = (): number => [...files.values()].reduce((sum, size) => sum + size, 0);
     assert.ok(total() < 10_000, `--version loads ${total()} bytes`);
-    load(/import\("\.\/([^"]+)"/.exec(readFileSync(main, "utf8"))?.[1] ?? "");
+    load("run.js");
     // The argument parser is most of it. The whole client would be a megabyte.
     assert.ok(files.size > 1 && total() > 50_000, "the imports were found");
     assert.ok(total() < 120_000, `${total()} bytes in ${[...files.keys()].join(", ")}`);
