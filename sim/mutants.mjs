@@ -1745,7 +1745,7 @@ export const mutants = [
     file: "io/signatures/sodium.js",
     find: " || this.#judge.verify(key, message, signature)",
     put: "",
-    says: "hosts with and without libsodium disagree on a signature",
+    says: "a signature that libsodium is not asked about is refused",
   },
   {
     file: "io/signatures/sodium.js",
@@ -1824,5 +1824,11 @@ export const mutants = [
     find: "outrun.add(source);",
     put: ";",
     says: "a source that was far slower is asked again and again",
+  },
+  {
+    file: "core/crypto/signature.js",
+    find: "smallOrderKeys.has(toHex(signature.subarray(0, 32)))",
+    put: "false",
+    says: "hosts on Node 20 accept an R of small order",
   },
 ];

@@ -48,17 +48,15 @@ test("hosts with and without libsodium, and browsers, agree on crooked signature
     const raw = fromHex(key);
     const verdict = openssl.verify(...one);
     assert.equal(fast.verify(...one), verdict, `libsodium, ${key} ${toHex(signature)}`);
-    const inPage = isSoundKey(key) && browser.verify(null, message, { raw }, signature);
+    // The page has the same checks of key and R before it.
+    const isSound = [key, toHex(signature.subarray(0, 32)) as PublicKey].every(isSoundKey);
+    const inPage = isSound && browser.verify(null, message, { raw }, signature);
     assert.equal(inPage, verdict, `a browser, ${key} ${toHex(signature)}`);
     const strict = sodium.crypto_sign_verify_detached(signature, message, raw);
     const lax = ed25519.verify(signature, message, raw, { zip215: false });
     seen.add([strict, verdict, lax].map(Number).join(""));
   }
-  assert.deepEqual(
-    [...seen].sort(),
-    ["000", "001", "011", "111"],
-    "the libraries differ on these cases",
-  );
+  assert.deepEqual([...seen].sort(), ["000", "001", "111"], "the libraries differ on these cases");
 });
 
 test("a browser refuses a key that is no point", () => {

@@ -4,7 +4,7 @@ import {
   sign as platformSign,
   verify as platformVerify,
 } from "node:crypto";
-import { assert, fromHex, isPublicKey, type PublicKey, toBase64 } from "../base/index.ts";
+import { assert, fromHex, isPublicKey, type PublicKey, toBase64, toHex } from "../base/index.ts";
 
 /** Makes Ed25519 signatures (RFC 8032) with one private key. */
 export interface Signer {
@@ -55,9 +55,11 @@ const importedKeysMax = 4096;
 export class Ed25519Verifier implements Verifier {
   readonly #keys = new Map<PublicKey, Key | null>();
 
-  /** Verifies strictly, as RFC 8032 §5.1.7 demands: no key of small order, no second encoding of a scalar. */
+  /** Verifies strictly (RFC 8032 §5.1.7): no key or R of small order, no second encoding of a scalar. */
   verify(key: PublicKey, message: Uint8Array, signature: Uint8Array): boolean {
     if (signature.length !== 64) return false;
+    // Node 20 accepts such an R, and Node 24 refuses it. All hosts must agree.
+    if (smallOrderKeys.has(toHex(signature.subarray(0, 32)))) return false;
     const imported = this.#import(key);
     return imported !== null && platformVerify(null, message, imported, signature);
   }

@@ -23,8 +23,8 @@ function copyOf(message: Uint8Array): Uint8Array {
 }
 
 /**
- * Gives the verdicts of {@link Ed25519Verifier}, sooner. libsodium refuses a few signatures that OpenSSL accepts, and hosts
- * must agree on every one. So only its yes counts, and OpenSSL judges the rest.
+ * Gives the verdicts of {@link Ed25519Verifier}, sooner. Only libsodium's yes counts. What it refuses, or is not asked
+ * about, OpenSSL judges.
  */
 export class SodiumVerifier implements Verifier {
   readonly #judge = new Ed25519Verifier();
