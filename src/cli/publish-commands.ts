@@ -3,7 +3,6 @@ import { open, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type Command, Option } from "commander";
 import {
-  type Embargoed,
   isLikeLocal,
   type LocalLeaf,
   listEmbargoes,
@@ -12,7 +11,6 @@ import {
   newestReceipt,
   type Plan,
   type Published,
-  type PublishProgress,
   planPublish,
   publishChanges,
   publishEmbargoed,
@@ -21,7 +19,6 @@ import {
   scanDirectory,
   type Trust,
   type VerifiedHead,
-  type Witnessed,
 } from "../app/client/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
 import { CodedError, limits } from "../core/base/index.ts";
@@ -31,7 +28,6 @@ import {
   type UpdateSource,
   unsealedTreeName,
 } from "../core/mirror/index.ts";
-import { pc } from "./colours.ts";
 import {
   type CommonOptions,
   checkTree,
@@ -43,8 +39,16 @@ import {
   withTrust,
 } from "./context.ts";
 import { Omissions } from "./omissions.ts";
-import { bytesText, note, say, sayJson } from "./output.ts";
+import { note } from "./output.ts";
 import { progressBar } from "./progress.ts";
+import {
+  nothingToDo,
+  showPlan,
+  tellPublished,
+  tellSealed,
+  UploadView,
+  witnessNotes,
+} from "./publish-report.ts";
 import { publisherCommands } from "./publisher-commands.ts";
 import { isSignedTree, withoutSignatures } from "./signatures.ts";
 import { withTemporary } from "./temporary.ts";
@@ -193,27 +197,6 @@ export async function publish(
     await rememberRoot({ tree, plan, local, cache, client }, published);
 }
 
-/** Shows the upload of an update, which may go to one writer after another. */
-class UploadView {
-  #bar = progressBar("upload", "bytes");
-  isToSeveral = false;
-
-  readonly listeners = {
-    onProgress: ({ doneBytes, totalBytes }: PublishProgress): void =>
-      this.#bar.update(doneBytes, totalBytes),
-    onLate: (writer: string): void => {
-      this.isToSeveral = true;
-      this.stop();
-      note(`${writer} has the update, but the receipt is late; sending it to another writer too`);
-      this.#bar = progressBar("upload", "bytes");
-    },
-  };
-
-  stop(): void {
-    this.#bar.stop();
-  }
-}
-
 /** While an update is on its way, a signal ends the command with a warning: nobody can take the update back. */
 function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> {
   const signals = ["SIGINT", "SIGTERM"] as const;
@@ -325,133 +308,8 @@ function witnessOptions({
   return { source, onWitnessed: witnessNotes(), witnessPatienceMs: patienceS * 1000 };
 }
 
-/** Prints once for each writer what it saw at the source. */
-function witnessNotes(): (rows: readonly Witnessed[]) => void {
-  const told = new Set<string>();
-  return (rows) => {
-    for (const { writer, state, detail } of rows) {
-      const isVerdict = state === "seen" || state === "refused" || state === "not-asked";
-      const line = `${writer}: ${state}${detail === "" ? "" : `: ${detail}`}`;
-      if (isVerdict && !told.has(line)) note(line);
-      told.add(line);
-    }
-  };
-}
-
-/** A plan, published or not, and what was left out of it. */
-interface Told {
-  readonly plan: Plan;
-  readonly omissions: Omissions;
-}
-
-function tellPublished(
-  { plan, omissions }: Told,
-  { receipt, verified, writer, uploadedBytes }: Published,
-  how: {
-    readonly writers: number;
-    readonly seconds: number;
-    readonly isJson: boolean;
-    readonly isToSeveral: boolean;
-  },
-): void {
-  const { tree } = plan;
-  const counts = {
-    added: plan.added.length,
-    changed: plan.changed.length,
-    deleted: plan.deleted.length,
-  };
-  const { height, id, signers, source } = verified;
-  if (how.isJson)
-    return sayJson({
-      tree,
-      height,
-      id,
-      ...counts,
-      ...omissions.json,
-      uploadedBytes,
-      writer,
-      source,
-      signers,
-      receipt,
-    });
-  say(
-    `${pc.green("published")} ${tree} at height ${pc.bold(String(height))}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${how.isToSeveral ? "several writers" : writer} in ${how.seconds.toFixed(2)} s`,
-  );
-  if (source !== "") say(`a quorum of writers saw the same bytes at the source: ${source}`);
-  say(`receipt verified: ${signers.length} of ${how.writers} writers cosigned it`);
-}
-
-function tellSealed(
-  { plan, omissions }: Told,
-  { receipt, verified, writer, uploadedBytes, release, sealedTree }: Embargoed,
-  { output, untilMs }: PublishFlags & { readonly untilMs: number },
-): void {
-  const until = new Date(untilMs).toISOString();
-  const { tree } = plan;
-  const { id, height, signers } = verified;
-  if (output === "json") {
-    const sealed = { tree, until, id, release, sealedTree, height };
-    return sayJson({ ...sealed, ...omissions.json, uploadedBytes, writer, signers, receipt });
-  }
-  say(
-    `${pc.green("sealed")} for ${tree} until ${pc.bold(until)}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${writer}`,
-  );
-  say(
-    `all mirrors get it now, and it appears by itself; to change your mind: smalti embargo lift ${id.slice(0, 16)}, or withdraw`,
-  );
-  say(`what became of it, afterwards: smalti why ${release.slice(0, 16)}`);
-}
-
 /** Opens the cache of earlier scans of the directory. `undefined` with `--checksum`, or without such a directory. */
 async function cacheOf(directory: string, options: PublishFlags): Promise<ScanCache | undefined> {
   if (options.checksum === true || !existsSync(directory)) return undefined;
   return ScanCache.open(join(homeDirectory(options), "cache"), directory);
-}
-
-function countsText({ added, changed, deleted, kept }: Plan): string {
-  const keptText =
-    kept > 0 ? `, ${kept} kept that are only in the tree (--delete removes them)` : "";
-  return `${added.length} added, ${changed.length} changed, ${deleted.length} deleted${keptText}`;
-}
-
-function nothingToDo(
-  options: PublishFlags,
-  { plan, omissions }: Told,
-  head: VerifiedHead | undefined,
-): void {
-  if (options.output === "json")
-    return sayJson({
-      tree: plan.tree,
-      height: head?.height ?? 0,
-      added: 0,
-      changed: 0,
-      deleted: 0,
-      ...omissions.json,
-      uploadedBytes: 0,
-    });
-  const height = head?.height ?? 0;
-  say(
-    // Nothing to add, and every path of the tree is missing here.
-    plan.kept === plan.before
-      ? `nothing to publish: there are no files${height > 0 ? `; to delete those in ${plan.tree}: --delete` : ""}`
-      : `nothing to publish: ${plan.tree} has this already at height ${height}`,
-  );
-}
-
-function showPlan({ plan, omissions }: Told, options: CommonOptions): void {
-  const { added, changed, deleted } = plan;
-  if (options.output === "json")
-    return sayJson({
-      tree: plan.tree,
-      baseHeight: plan.baseHeight,
-      added,
-      changed,
-      deleted,
-      kept: plan.kept,
-      ...omissions.json,
-    });
-  for (const path of added) say(pc.green(`A ${path}`));
-  for (const path of changed) say(pc.yellow(`M ${path}`));
-  for (const path of deleted) say(pc.red(`D ${path}`));
-  say(`would publish to ${plan.tree} on top of height ${plan.baseHeight}: ${countsText(plan)}`);
 }
