@@ -40,7 +40,9 @@ const sodium = {
       contents: `const file = ["../sodium/", process.platform, "-", process.arch, ".node"].join("");
 try {
   process.dlopen(module, require("node:path").join(__filename, file));
-} catch {}`,
+} catch {
+  // The host uses OpenSSL, and says so when it starts.
+}`,
     }));
   },
 };

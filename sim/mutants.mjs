@@ -1755,8 +1755,8 @@ export const mutants = [
   },
   {
     file: "app/browser/crypto.js",
-    find: ".subtract(a.multiplyUnsafe(k))",
-    put: ".add(a.negate().multiplyUnsafe(k)).clearCofactor()",
+    find: "return equalBytes(",
+    put: "return ed25519.verify(signature, message, key.raw, { zip215: false }) || equalBytes(",
     says: "a browser and a host disagree on a signature",
   },
   {
