@@ -131,7 +131,7 @@ export class BlobFetcher {
       const sources = this.#order(hint, poorRounds);
       fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless, later });
       poorRounds = isPoor(before, missing.size) ? poorRounds + 1 : 0;
-      // One that gave a good part has not lied, and may get the rest too.
+      // After a good round, every source may interrupt again: an honest one may have had only a part.
       if (poorRounds === 0) later = this.#laterThan(hint);
       backoff = fruitless === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
       if (missing.size === 0) return;

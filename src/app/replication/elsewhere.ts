@@ -8,7 +8,7 @@ const lookMs = 1000;
 
 /**
  * Resolves once the first of the missing blobs is stored here, or one of `sources` says that it has it. That source is
- * removed from the set, so that a liar is believed only once. Rejects when `signal` aborts.
+ * removed from the set, so that a liar cannot repeat the claim. Rejects when `signal` aborts.
  */
 export async function untilElsewhere(
   missing: ReadonlyMap<Digest, number>,

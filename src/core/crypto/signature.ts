@@ -55,7 +55,7 @@ const importedKeysMax = 4096;
 export class Ed25519Verifier implements Verifier {
   readonly #keys = new Map<PublicKey, Key | null>();
 
-  /** Verifies strictly (RFC 8032 §5.1.7): no key or R of small order, no second encoding of a scalar. */
+  /** Verifies by RFC 8032 §5.1.7, without the cofactor. It also refuses a key or an R of small order. */
   verify(key: PublicKey, message: Uint8Array, signature: Uint8Array): boolean {
     if (signature.length !== 64) return false;
     // Node 20 accepts such an R, and Node 24 refuses it. All hosts must agree.
