@@ -1778,6 +1778,30 @@ export const mutants = [
     says: "a neighbour that gives one blob at a time stays the only source",
   },
   {
+    file: "app/replication/turns.js",
+    find: "lastOf(a) - lastOf(b)",
+    put: "0",
+    says: "a writer that drips gets every turn",
+  },
+  {
+    file: "app/replication/turns.js",
+    find: "this.#turnMs *= 2;",
+    put: ";",
+    says: "a false claim ends every turn of a slow source after a second",
+  },
+  {
+    file: "app/replication/turns.js",
+    find: "one !== source",
+    put: "true",
+    says: "a slow source ends its own turn",
+  },
+  {
+    file: "app/replication/blob-fetcher.js",
+    find: "if (!hadTheirTime)",
+    put: "if (false)",
+    says: "false claims make a host give up content that a slow source has",
+  },
+  {
     file: "app/replication/small-content.js",
     find: "if (batch.length > 0)",
     put: "if (batch.length > 1)",

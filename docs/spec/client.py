@@ -195,7 +195,15 @@ def configured(now: Committee, configuration: bytes, size: int, root: bytes) -> 
 # ── the log ──
 
 
+def is_of_small_order(point: bytes) -> bool:
+    p = 2**255 - 19
+    y8 = 0x05FC536D880238B13933C6D305ACDFD5F098EFF289F4C345B027B2C28F95E826
+    return int.from_bytes(point, "little") % 2**255 % p in (0, 1, p - 1, y8, p - y8)
+
+
 def signed(key: bytes, message: bytes, signature: bytes) -> bool:
+    if is_of_small_order(key) or is_of_small_order(signature[:32]):
+        return False
     try:
         Ed25519PublicKey.from_public_bytes(key).verify(signature, message)
         return True

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
-import { type TestContext, test } from "node:test";
+import { describe, type TestContext, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { SimBlobStore } from "../../sim/index.ts";
 import { ContentClient } from "../../src/app/client/content-client.ts";
@@ -108,14 +108,15 @@ const small = new Map(
 );
 const wanted = new Map([...small].map(([digest, bytes]) => [digest, bytes.length]));
 
+function drip(response: ServerResponse): void {
+  response.write(bulkHead(digestOf(bytesOf(0, 1)), 100_000));
+  const timer = setInterval(() => response.write("."), 50);
+  response.once("close", () => clearInterval(timer));
+}
+
 /** Starts a source of {@link small}. It sends so many of the blobs asked for, and then ends or drips. */
 async function sourceOf(t: TestContext, most: number, then: "ends" | "drips") {
   const asked: number[] = [];
-  const drip = (response: ServerResponse): void => {
-    response.write(bulkHead(digestOf(bytesOf(0, 1)), 100_000));
-    const timer = setInterval(() => response.write("."), 50);
-    response.once("close", () => clearInterval(timer));
-  };
   const server = createServer(async (request, response) => {
     const { digests } = (await json(request)) as { digests: Digest[] };
     asked.push(digests.length);
@@ -250,22 +251,61 @@ test("a writer leaves one that drips as another one gets the content, step by st
   assert.ok(all.every(([digest]) => parts.blobs.has(digest)));
 });
 
-test("a writer that falsely says it has the content interrupts a slow transfer once", async (t) => {
-  const bytes = bytesOf(1, 50_000);
-  const line = await slowLineTo(t, [bytes]);
-  // It answers 200 to every request, and sends nothing.
-  const liar = createServer((_, response) => response.end());
-  await new Promise<void>((done) => liar.listen(0, "127.0.0.1", done));
-  t.after(() => liar.close().closeAllConnections());
-  const [hint = ""] = line.urls;
-  const sources = [hint, `http://127.0.0.1:${(liar.address() as AddressInfo).port}`];
+/** Starts a writer that says it has every blob, and answers other requests with `answer`. */
+async function claimant(t: TestContext, answer: (response: ServerResponse) => void) {
+  const writer = { url: "", asked: 0 };
+  const server = createServer((request, response) => {
+    if (request.method === "HEAD") return void response.end();
+    writer.asked++;
+    answer(response);
+  });
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+  t.after(() => server.close().closeAllConnections());
+  writer.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return writer;
+}
+
+const one = bytesOf(1, 100);
+const afterSilence = (ms: number) => (response: ServerResponse) => {
+  const whole = Buffer.concat([bulkHead(digestOf(one), one.length), one]);
+  const timer = setTimeout(() => response.end(whole), ms);
+  response.once("close", () => clearTimeout(timer));
+};
+const nothing = (response: ServerResponse) => response.end();
+
+async function fetchOne(t: TestContext, writers: readonly { url: string }[], need = "yes") {
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
-  await new BlobFetcher({ ...parts, sources: () => sources }).fetch(
-    [[digestOf(bytes), bytes.length]],
-    { hint },
-  );
-  // A brief and a patient try, and after the interruption another patient one, perhaps after a brief one.
-  assert.ok([3, 4].includes(line.asked), `${line.asked} requests`);
+  const fetcher = new BlobFetcher({ ...parts, sources: () => writers.map(({ url }) => url) });
+  t.after(() => fetcher.stop());
+  const how = { hint: writers[0]?.url, needOf: () => need as "yes" };
+  await fetcher.fetch([[digestOf(one), one.length]], how);
+  assert.ok(parts.blobs.has(digestOf(one)));
+}
+
+// A source may drip or be silent for 15 s before it is left for that.
+describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () => {
+  test("one that is slow to answer gets its turn, although the first one drips", async (t) => {
+    const [hint, honest] = [await claimant(t, drip), await claimant(t, afterSilence(1500))];
+    await fetchOne(t, [hint, honest]);
+    assert.ok(hint.asked <= 3, `${hint.asked} requests`);
+  });
+
+  test("one that drips does not keep the turn that it took from an honest one", {
+    timeout: 14_000,
+  }, async (t) => {
+    await fetchOne(t, [await claimant(t, afterSilence(1500)), await claimant(t, drip)]);
+  });
+
+  test("false claims end ever fewer turns, and make nobody give up the content", async (t) => {
+    const writers = [await claimant(t, afterSilence(4500)), await claimant(t, nothing)];
+    await fetchOne(t, writers, "if-there");
+  });
+
+  test("one that is slow does not end its own turn", async (t) => {
+    const only = await claimant(t, afterSilence(1500));
+    await fetchOne(t, [only]);
+    assert.equal(only.asked, 2);
+  });
 });
 
 test("a client on a slow line tries two servers, although each answer that it leaves has brought something", async (t) => {

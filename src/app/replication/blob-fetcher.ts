@@ -7,10 +7,10 @@ import { runInSlices } from "../pace/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { ArrivingBlobs } from "./arriving-blobs.ts";
 import { type ContentSources, ContentSwarm } from "./content-swarm.ts";
-import { untilElsewhere } from "./elsewhere.ts";
 import { LargeContent } from "./large-content.ts";
 import { missingBlobs } from "./missing-blobs.ts";
 import { SmallContent } from "./small-content.ts";
+import { Turns } from "./turns.ts";
 import {
   type Bases,
   checkSize,
@@ -120,7 +120,8 @@ export class BlobFetcher {
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
   ): Promise<void> {
     let [backoff, fruitless, poorRounds] = [retryMs.first, 0, 0];
-    let later = this.#laterThan(hint);
+    // The hinted source has the content first. If it holds on to it, the others will soon get it from the publisher.
+    const turns = hint === undefined ? undefined : new Turns(this.#blobs, this.#sources);
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
@@ -129,21 +130,14 @@ export class BlobFetcher {
     while (missing.size > 0 && !this.isStopped && isWanted()) {
       const before = missing.size;
       const sources = this.#order(hint, poorRounds);
-      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless, later });
+      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless, turns });
       poorRounds = isPoor(before, missing.size) ? poorRounds + 1 : 0;
-      // After a good round, every source may interrupt again: an honest one may have had only a part.
-      if (poorRounds === 0) later = this.#laterThan(hint);
       backoff = fruitless === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
       if (missing.size === 0) return;
       await this.#sleep(backoff);
       // A publisher may have uploaded some of it in the meantime.
       missing = await this.#missing(missing);
     }
-  }
-
-  /** The hinted source has the content first. If it holds on to it, these will soon get it from the publisher. */
-  #laterThan(hint: string | undefined): Set<string> | undefined {
-    return hint === undefined ? undefined : new Set(this.#sources().filter((one) => one !== hint));
   }
 
   /** Asks the sources once. Returns the number of consecutive rounds without progress. */
@@ -154,13 +148,13 @@ export class BlobFetcher {
       bases,
       needOf,
       fruitless,
-      later,
+      turns,
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
       readonly needOf: NonNullable<Wanted["needOf"]>;
       readonly fruitless: number;
-      readonly later: Set<string> | undefined;
+      readonly turns: Turns | undefined;
     },
   ): Promise<number> {
     await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless)));
@@ -170,8 +164,10 @@ export class BlobFetcher {
     const { late, haveAnswered } = await this.#askBriefly(sources, { missing, bases: by });
     // Slow sources get more time only once no other one is left.
     const isLastResort = areAll && isPoor(before, missing.size);
-    await this.#askPatiently(isLastResort ? late : [], { missing, bases: by }, later);
+    const slow = isLastResort ? late : [];
+    const hadTheirTime = await this.#askPatiently(slow, { missing, bases: by }, turns);
     if (missing.size < before) return 0;
+    if (!hadTheirTime) return fruitless;
     // No source has the rest, so blobs that are wanted only if some source has them are given up.
     if (haveAnswered && areAll)
       await runInSlices(givingUp(missing, (digest) => needOf(digest) !== "yes"));
@@ -252,26 +248,26 @@ export class BlobFetcher {
     return { late, haveAnswered };
   }
 
-  /** Gives slow sources their time, until the content turns up: here, or at one of the `later` sources. */
+  /** Gives slow sources their time. Returns false if a turn ended early, because the content turned up elsewhere. */
   async #askPatiently(
     sources: readonly string[],
     { missing, bases }: Pick<Fetch, "missing" | "bases">,
-    later: Set<string> | undefined,
-  ): Promise<void> {
-    if (sources.length === 0 || missing.size === 0) return;
-    const stop = stopWith(this.#stop.signal);
-    const { signal, abort } = stop;
-    setMaxListeners(0, signal);
-    if (later !== undefined && this.#isStrict)
-      untilElsewhere(missing, { blobs: this.#blobs, sources: later, signal }).then(abort, abort);
-    try {
-      for (const source of sources)
-        if (missing.size > 0 && !signal.aborted)
-          await this.#fetchFrom(source, { missing, bases, patienceMs: stallMs, signal });
-    } finally {
-      abort();
-      stop.end();
+    turns: Turns | undefined,
+  ): Promise<boolean> {
+    for (const source of turns?.order(sources) ?? sources) {
+      if (missing.size === 0 || this.isStopped) break;
+      const { signal, abort, end } = stopWith(this.#stop.signal);
+      setMaxListeners(0, signal);
+      if (this.#isStrict) turns?.untilOver(source, missing, signal).then(abort, abort);
+      try {
+        await this.#fetchFrom(source, { missing, bases, patienceMs: stallMs, signal });
+        if (signal.aborted) return false;
+      } finally {
+        abort();
+        end();
+      }
     }
+    return true;
   }
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {
