@@ -1778,6 +1778,12 @@ export const mutants = [
     says: "a neighbour that gives one blob at a time stays the only source",
   },
   {
+    file: "app/replication/content-swarm.js",
+    find: "return this.#completeBegun(of);",
+    put: "return;",
+    says: "a file of which nobody offers one part is fetched again as a whole",
+  },
+  {
     file: "app/replication/turns.js",
     find: "lastOf(a) - lastOf(b)",
     put: "0",

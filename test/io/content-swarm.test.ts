@@ -9,7 +9,7 @@ import { bulkHead } from "../../src/app/http/index.ts";
 import { ArrivingBlobs } from "../../src/app/replication/arriving-blobs.ts";
 import { ContentSwarm } from "../../src/app/replication/content-swarm.ts";
 import { ChangeLists, ContentFetcher, Offers } from "../../src/app/replication/index.ts";
-import { piecesOf } from "../../src/app/replication/pieces.ts";
+import { partBytes, piecesOf } from "../../src/app/replication/pieces.ts";
 import type { Digest } from "../../src/core/base/index.ts";
 import { changesDigest, chunksDigest, encodeChanges } from "../../src/core/mirror/index.ts";
 import { bytesOf, digestOf, inPieces } from "../support/blob-rules.ts";
@@ -38,8 +38,8 @@ const files = [large, ...small].map((bytes, i) => {
 const list = encodeChanges({ tree: "t", baseHeight: 0, changes: files });
 const ref = { digest: changesDigest(list), bytes: list.length };
 
-/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece; `slow` sends parts barely fast enough. */
-type Kind = "honest" | "silent" | "corrupt" | "stingy" | "slow";
+/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece; `slow` sends parts barely fast enough; `spent` offers all but the first piece. */
+type Kind = "honest" | "silent" | "corrupt" | "stingy" | "slow" | "spent";
 
 /** Sends 80 kB a second. */
 function sendSlowly(response: ServerResponse, bytes: Uint8Array): void {
@@ -83,6 +83,7 @@ describe("fetching an update from several sources", () => {
       if (pathname.includes("/offers/")) {
         const wanted = Buffer.concat(body);
         const first = wanted.findIndex((byte) => byte > 0);
+        if (kind === "spent") wanted[0] = (wanted[0] ?? 0) & ~1;
         if (kind === "stingy")
           return void response.end(wanted.map((byte, i) => (i === first ? byte & -byte : 0)));
         const bits =
@@ -182,6 +183,33 @@ describe("fetching an update from several sources", () => {
     });
     clock.mock.restore();
     assert.equal(missing.size, 0);
+  });
+
+  test("a part that nobody offers is soon fetched from a writer, and no other one again", async (t) => {
+    const [{ url }, dead] = [await sourceOf("spent"), "http://127.0.0.1:0"];
+    const blobs = new SimBlobStore();
+    const arriving = new ArrivingBlobs(blobs);
+    const swarm = new ContentSwarm({ near: () => [url], anchors: () => [dead, url] }, arriving);
+    const now = performance.now.bind(performance);
+    let [aheadMs, bytes] = [0, 0];
+    t.mock.method(performance, "now", () => now() + aheadMs);
+    const missing = new Map([[digestOf(large), large.length]]);
+    const rests: number[] = [];
+    await swarm.run(ref.digest, {
+      ...{ missing, pieces: piecesOf({ tree: "t", baseHeight: 0, changes: files.slice(0, 1) }) },
+      // Only the time for the missing part passes, not that for the whole file.
+      isOver: () => {
+        if (bytes === large.length - partBytes && rests.push(bytes) === 2) aheadMs = 12_200;
+        return rests.length > 4;
+      },
+      fetch: async () => true,
+      fetchPart: async (source, part) => {
+        if (source === dead) return false;
+        bytes += await arriving.bring(source, part, { base: undefined, patienceMs: 60_000 });
+        return true;
+      },
+    });
+    assert.deepEqual([missing.size, bytes], [0, large.length]);
   });
 
   test("a reader that has all of an update offers it to any neighbour; others ration it", async () => {
