@@ -74,7 +74,7 @@ export interface PublishFlags extends CommonOptions {
   readonly embargo?: number;
 }
 
-function publishCommand(program: Command): void {
+export function publishCommand(program: Command): void {
   withOutput(
     withTrust(
       program
@@ -182,6 +182,7 @@ export async function publish(
   }
   const stopTelling = tellWhyItWaits(trust, { tree, publisher: signer.publicKey });
   const publishing = publishChanges({ ...how, ...witnessOptions(options) });
+  const rememberRoot = rootKeeper({ tree, trust, options, head, plan, local, cache, client });
   const published = await warnIfInterrupted(tree, publishing).finally(() => {
     stopTelling();
     upload.stop();
@@ -193,8 +194,7 @@ export async function publish(
     isJson: options.output === "json",
     isToSeveral: upload.isToSeveral,
   });
-  if (!(await isSignedTree({ tree, trust, options }).catch(() => true)))
-    await rememberRoot({ tree, plan, local, cache, client }, published);
+  await rememberRoot(published);
 }
 
 /** While an update is on its way, a signal ends the command with a warning: nobody can take the update back. */
@@ -214,19 +214,28 @@ function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> 
   return publishing.finally(stop);
 }
 
-/** Remembers what the tree has now, which saves the next run some time; nothing if no server answers. */
-async function rememberRoot(
-  of: Pick<LocalRead, "local" | "cache"> & {
-    readonly tree: string;
-    readonly plan: Plan;
-    readonly client: MirrorClient;
-  },
-  { verified: { state } }: Published,
-): Promise<void> {
-  const { tree, plan, local, cache, client } = of;
-  if (cache === undefined || !isLikeLocal(plan, state?.height)) return;
-  const root = await client.rootOf(state, tree).catch(() => undefined);
-  if (root !== undefined) await cache.saveRoot(local, root);
+/**
+ * Returns what remembers the tree's root after an update, which saves the next run some time. It remembers nothing if no
+ * server answers, or if the writers sign files of the tree. That is asked now, while the update is on its way.
+ */
+function rootKeeper(
+  of: Pick<LocalRead, "local" | "cache"> &
+    Parameters<typeof isSignedTree>[0] & {
+      readonly head: VerifiedHead | undefined;
+      readonly plan: Plan;
+      readonly client: MirrorClient;
+    },
+): (published: Published) => Promise<void> {
+  const { tree, head, plan, local, cache, client } = of;
+  if (cache === undefined) return () => Promise.resolve();
+  const isSigned = (): Promise<boolean> => isSignedTree(of).catch(() => true);
+  const wasSigned = isSigned();
+  return async ({ verified: { state } }) => {
+    if (!isLikeLocal(plan, state?.height)) return;
+    if (await (state?.policy === head?.policy ? wasSigned : isSigned())) return;
+    const root = await client.rootOf(state, tree).catch(() => undefined);
+    if (root !== undefined) await cache.saveRoot(local, root);
+  };
 }
 
 /** Two releases of one tree nearly always change the same files: the later one would be refused when its time comes. */

@@ -43,13 +43,18 @@ import { verifyCommand } from "./verify-commands.ts";
 
 /** Verbs for reading trees. */
 export function treeCommands(program: Command): void {
-  lsCommand(program);
-  catCommand(program);
-  getCommand(program);
+  fileCommands(program);
   logCommand(program);
   diffCommand(program);
   verifyCommand(program);
   logCommands(program);
+}
+
+/** The verbs among them that list and fetch files. */
+export function fileCommands(program: Command): void {
+  lsCommand(program);
+  catCommand(program);
+  getCommand(program);
 }
 
 function lsCommand(program: Command): void {

@@ -1,6 +1,16 @@
 import assert from "node:assert/strict";
 import { lstatSync } from "node:fs";
-import { chmod, mkdir, mkdtemp, readdir, rm, symlink, utimes, writeFile } from "node:fs/promises";
+import {
+  chmod,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rm,
+  symlink,
+  utimes,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -154,6 +164,20 @@ describe("the scan cache", () => {
       await writeFile(join(caches, name), text);
       assert.equal(await digestNow(), sha256(Buffer.from("one")), text);
       await rm(join(caches, name), { force: true });
+    }
+  });
+
+  test("the cache of version 3 is still used, and no list with a damaged row", async () => {
+    await writeFile(join(directory, "file"), "one");
+    await remember(wrong, 10_000);
+    const file = join(caches, (await readdir(caches))[0] ?? "");
+    const saved = JSON.parse(await readFile(file, "utf8"));
+    const older = { ...saved, version: 3, files: Object.fromEntries(saved.files) };
+    await writeFile(file, JSON.stringify(older));
+    assert.equal(await digestNow(), wrong);
+    for (const row of [null, 1, [], ["other"], [1, saved.files[0][1]]]) {
+      await writeFile(file, JSON.stringify({ ...saved, files: [...saved.files, row] }));
+      assert.equal(await digestNow(), sha256(Buffer.from("one")), JSON.stringify(row));
     }
   });
 

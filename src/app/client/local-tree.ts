@@ -8,7 +8,7 @@ import { chunksDigest, type Leaf, parsePath } from "../../core/mirror/index.ts";
 import { HashPool } from "./hash-pool.ts";
 import { LocalTreeError, localFault } from "./local-error.ts";
 import type { ScanCache } from "./scan-cache.ts";
-import { walkLocal } from "./walk-local.ts";
+import { stretchMs, walkLocal } from "./walk-local.ts";
 
 /** A leaf of a local directory, and the file it describes. */
 export interface LocalLeaf {
@@ -17,8 +17,6 @@ export interface LocalLeaf {
 }
 
 const parallel = 8;
-/** Small files are read synchronously. After this many milliseconds the event loop gets a turn. */
-const stretchMs = 100;
 /** Files up to this size are read into memory. */
 const wholeBytesMax = limits.blobChunkBytes;
 

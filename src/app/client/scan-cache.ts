@@ -25,7 +25,8 @@ interface Remembered {
 
 /** Milliseconds. File systems have coarse clocks: a file modified this shortly before the save is read again. */
 const settledMs = 2000;
-const version = 3;
+/** Version 3 has the rows in an object, which takes twice as long to read and write as a list. */
+const version = 4;
 
 /**
  * Remembers a scanned directory so that the next scan reads only changed files. As in `git` and `rsync`, size, mtime,
@@ -111,7 +112,7 @@ export class ScanCache {
   async save(): Promise<void> {
     if (!this.#hasNews && this.#seen.size === this.#known.rows.size) return;
     this.#id = randomUUID();
-    const files = Object.fromEntries(this.#seen);
+    const files = [...this.#seen];
     await replace(this.#file, { version, id: this.#id, writtenMs: Date.now(), files });
   }
 
@@ -171,11 +172,14 @@ function isRow(row: unknown): row is Row {
 async function readRows(file: string): Promise<Remembered> {
   const saved = await readSaved(file);
   const { id, writtenMs, files } = saved;
-  const isOurs =
-    saved["version"] === version && typeof id === "string" && typeof writtenMs === "number";
+  const isKnown = saved["version"] === version || saved["version"] === 3;
+  const isOurs = isKnown && typeof id === "string" && typeof writtenMs === "number";
   if (!isOurs || typeof files !== "object" || files === null) return nothing;
-  const rows = new Map(Object.entries(files as Record<string, Row>));
-  for (const row of rows.values()) if (!isRow(row)) return nothing;
+  const rows = new Map<string, Row>();
+  for (const named of Array.isArray(files) ? files : Object.entries(files)) {
+    if (typeof named?.[0] !== "string" || !isRow(named[1])) return nothing;
+    rows.set(named[0], named[1]);
+  }
   return { rows, writtenMs, id };
 }
 

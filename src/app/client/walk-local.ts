@@ -1,7 +1,7 @@
 import { isUtf8 } from "node:buffer";
-import type { Dirent } from "node:fs";
-import { readdir } from "node:fs/promises";
+import { type Dirent, readdirSync } from "node:fs";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { localFault } from "./local-error.ts";
 
 /** Contents of a directory, recursively. Paths are separated by `/`. */
@@ -13,32 +13,49 @@ export interface Walked {
   readonly unreadable: string[];
 }
 
-/**
- * Walks a directory without following links. Reads names as bytes: decoding a name that is not UTF-8 would yield the
- * name of no existing file. Throws system errors as converted by {@link localFault}.
- */
+/** The file system is asked synchronously, which costs less than the thread pool. After so many milliseconds the event loop gets a turn. */
+export const stretchMs = 100;
+
+/** Walks a directory without following links. Throws system errors as converted by {@link localFault}. */
 export async function walkLocal(root: string): Promise<Walked> {
   const walked: Walked = { paths: [], emptyDirectories: [], unreadable: [] };
   const left = [""];
+  let pauseMs = 0;
   for (let prefix = left.pop(); prefix !== undefined; prefix = left.pop()) {
-    const entries = await entriesOf(join(root, prefix));
+    if (performance.now() >= pauseMs) {
+      await setImmediate();
+      pauseMs = performance.now() + stretchMs;
+    }
+    const entries = entriesOf(join(root, prefix));
     if (entries.length === 0 && prefix !== "") walked.emptyDirectories.push(prefix.slice(0, -1));
     for (const entry of entries) left.push(...directoriesIn(walked, prefix, entry));
   }
   return walked;
 }
 
+type Entry = Dirent<string | Buffer>;
+
 /** Records an entry. Returns its path if it is a directory, for a later visit. */
-function directoriesIn(walked: Walked, prefix: string, entry: Dirent<Buffer>): readonly string[] {
-  const path = `${prefix}${entry.name.toString()}`;
-  if (!isUtf8(entry.name)) walked.unreadable.push(path);
+function directoriesIn(walked: Walked, prefix: string, entry: Entry): readonly string[] {
+  const { name } = entry;
+  const path = `${prefix}${name.toString()}`;
+  if (typeof name !== "string" && !isUtf8(name)) walked.unreadable.push(path);
   else if (entry.isDirectory()) return [`${path}/`];
   else walked.paths.push(path);
   return [];
 }
 
-function entriesOf(directory: string): Promise<Dirent<Buffer>[]> {
-  return readdir(directory, { withFileTypes: true, encoding: "buffer" }).catch((error: unknown) => {
+/** Reads names as bytes only if some may not be UTF-8. Decoding such a name yields that of no existing file. */
+function entriesOf(directory: string): readonly Entry[] {
+  try {
+    const entries = readdirSync(directory, { withFileTypes: true });
+    if (!entries.some(({ name }) => name.includes("\uFFFD"))) return entries;
+  } catch {
+    // If the file system names no types, Node looks at each entry, and does not find such a name.
+  }
+  try {
+    return readdirSync(directory, { withFileTypes: true, encoding: "buffer" });
+  } catch (error) {
     throw localFault(directory, error);
-  });
+  }
 }
