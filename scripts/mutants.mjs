@@ -120,7 +120,10 @@ function unitFiles(directory) {
 /** Source files → the tests nearest to them, quickest first. These run before all others. */
 const near = [
   [/io\/signatures|crypto\/signature|browser\/crypto/, ["signatures"]],
-  [/side-by-side|blob-fetcher|small-content|server-pool/, ["slow-sources", "content-fetcher"]],
+  [
+    /side-by-side|turns|blob-fetcher|small-content|server-pool/,
+    ["slow-sources", "content-fetcher"],
+  ],
   [/large-intake|lent-answers|client\/overlap|arriving-blobs/, ["large-intake", "arriving-blobs"]],
   [/hash-pool/, ["hash-pool"]],
   [/publish-desk/, ["publish-desk", "desk-room"]],
