@@ -125,6 +125,7 @@ const near = [
     ["slow-sources", "content-fetcher"],
   ],
   [/large-intake|lent-answers|client\/overlap|arriving-blobs/, ["large-intake", "arriving-blobs"]],
+  [/codec\/canonical/, ["directory-reads"]],
   [/hash-pool/, ["hash-pool"]],
   [/publish-desk/, ["publish-desk", "desk-room"]],
   [/storage\/state-store/, ["ports", "state-store"]],

@@ -1784,6 +1784,12 @@ export const mutants = [
     says: "a file of which nobody offers one part is fetched again as a whole",
   },
   {
+    file: "core/codec/canonical.js",
+    find: "isMarked && at < this.pos()",
+    put: "false",
+    says: "a name that begins with a byte order mark makes its directory unreadable",
+  },
+  {
     file: "app/replication/turns.js",
     find: "lastOf(a) - lastOf(b)",
     put: "0",

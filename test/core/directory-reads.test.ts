@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Digest } from "../../src/core/base/index.ts";
+import { decode, decodeWithMarks, encode } from "../../src/core/codec/index.ts";
 import { applyChanges, type Change, DirectoryStore } from "../../src/core/mirror/index.ts";
 
 test("an update of a directory with a thousand entries reads each node once", () => {
@@ -22,4 +23,15 @@ test("an update of a directory with a thousand entries reads each node once", ()
   const before = [...nodes.keys()];
   assert.equal(applyChanges(store, first.root, linksTo("b")).kind, "applied");
   assert.deepEqual(read.toSorted(), before.toSorted());
+});
+
+test("text that begins with a byte order mark is read in nodes, and still refused in messages", () => {
+  for (const length of [0, 20, 21, 252, 253, 70_000])
+    for (const marks of ["\uFEFF", "\uFEFF\uFEFF"]) {
+      const value = [marks + "x".repeat(length), 1];
+      assert.deepEqual(decodeWithMarks(encode(value)), { ok: true, value });
+      assert.equal(decode(encode(value)).ok, false);
+    }
+  // The first bytes of a mark in the text, and the last one behind it.
+  assert.equal(decodeWithMarks(Uint8Array.of(0x82, 0x62, 0xef, 0xbb, 0xbf)).ok, false);
 });

@@ -71,6 +71,16 @@ describe("scanning a directory", () => {
     assert.equal(omitted.size, 5);
   });
 
+  test("names and targets that begin with a byte order mark are left out, others with one are not", async () => {
+    for (const directory of ["d", "\uFEFFe"]) mkdirSync(at(directory));
+    const marked = ["\uFEFFa", "\uFEFFe/a", "d/\uFEFFa"];
+    for (const path of [...marked, "d/a\uFEFF"]) writeFileSync(at(path), "1");
+    symlinkSync("\uFEFFa", at("link"));
+    const { paths, omitted } = await scanned();
+    assert.deepEqual(paths, ["d/a\uFEFF"]);
+    assert.deepEqual(new Set(omitted.keys()), new Set([...marked, "link"]));
+  });
+
   test("without a callback for omitted entries, the first one is an error", async () => {
     execFileSync("mkfifo", [at("pipe")]);
     await assert.rejects(scanDirectory(join(work, "t")), (error: unknown) => {

@@ -38,6 +38,7 @@ const names = [
   "quo'te\"s",
   "n".repeat(255),
   "-dash",
+  "__proto__",
   "\u202etxt",
 ] as const;
 

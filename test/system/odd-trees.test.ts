@@ -3,12 +3,14 @@ import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { planPublish, publishChanges, scanDirectory } from "../../src/app/client/index.ts";
 import { Prng } from "../../src/core/base/index.ts";
 import { HostileServer } from "../support/hostile-server.ts";
 import { LightProcess } from "../support/light.ts";
 import { seedOf } from "../support/load.ts";
 import { type Net, startNet, until } from "../support/net.ts";
 import { type OddTree, OddTrees, readTree, writeTree } from "../support/odd-tree.ts";
+import { publisherOf } from "../support/publisher.ts";
 import { publishText } from "../support/publishing.ts";
 import { fetchRaw, talk } from "../support/raw-http.ts";
 import { isLong } from "../support/scope.ts";
@@ -69,6 +71,36 @@ describe("unusual trees and requests", () => {
     for (const path of ["a/x", "b/x", "c/a/x", "d/x"])
       assert.equal((await fetchRaw(light.url, `/equal/${path}`)).body.toString(), "s\n");
     await net.must("import", "dir", at("copy"), "equal-again", "-o", "json");
+  });
+
+  test("a name that begins with a byte order mark stops no host, and is served", async () => {
+    // Earlier releases of `publish` did not leave it out.
+    const path = "d/\uFEFFx";
+    const thing = { kind: "file", bytes: "1", executable: false } as const;
+    await writeTree(at("marked"), new Map([["d/y", thing]]));
+    const local = await scanDirectory(at("marked"));
+    const file = local.get("d/y") ?? assert.fail();
+    const differences = [{ path, before: undefined, after: file.leaf }];
+    const plan = planPublish({ tree: "marked", baseHeight: 0, differences, delete: false });
+    const { trust, key } = await publisherOf(net);
+    await publishChanges({ trust, writers: servers.slice(0, 1), signer: key.signer, plan, local });
+    await publish(at("marked"), "marked");
+    assert.equal(await net.must("cat", `marked/${path}`), "1");
+    for (const base of [...servers, light.url])
+      assert.equal((await fetchRaw(base, `/marked/${encodeURI(path)}`)).body.toString(), "1");
+    await net.must("audit", net.host("r0").http, "--full");
+  });
+
+  test("files that are named like the properties of every object are served", async () => {
+    const names = ["constructor", "__proto__", "a.constructor"];
+    const thing = { kind: "file", bytes: "1", executable: false } as const;
+    await writeTree(at("inherited"), new Map(names.map((name) => [name, thing])));
+    await publish(at("inherited"), "constructor");
+    for (const base of [...servers, light.url])
+      for (const name of names) {
+        const { status, headers } = await fetchRaw(base, `/constructor/${name}`);
+        assert.deepEqual([status, headers["content-type"]], [200, "application/octet-stream"]);
+      }
   });
 
   test("random odd trees are the same after publish, get and import", async () => {

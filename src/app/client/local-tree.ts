@@ -31,7 +31,7 @@ interface ScanOptions {
 
 /**
  * Returns the leaves of a directory by path: files with their digests, and links, which are not followed. Omits
- * sockets, pipes, devices, and names and link targets that are not UTF-8, and reports them to `onOmitted`. `onFile`
+ * sockets, pipes, devices, and names and link targets that are not UTF-8 or begin with U+FEFF, and reports them to `onOmitted`. `onFile`
  * reports progress. Files that `cache` knows are not read again. Throws LocalTreeError.
  */
 export async function scanDirectory(
@@ -110,7 +110,11 @@ function leafOf(file: string, known: Known): Promise<Leaf> | Leaf | Omitted {
   }
 }
 
+/** No update can name a path that begins with U+FEFF, and hosts of earlier releases stop at such a name further down. */
+const markedName = /(^|\/)\uFEFF/;
+
 function lookAt(file: string, known: Known): Promise<Leaf> | Leaf | Omitted {
+  if (markedName.test(known.path)) return { omitted: "a name begins with a byte order mark" };
   const stat = lstatSync(file);
   const remembered = stat.isFile() ? known.cache?.leafOf(known.path, stat) : undefined;
   if (remembered !== undefined) return remembered;
@@ -134,6 +138,8 @@ function lookAt(file: string, known: Known): Promise<Leaf> | Leaf | Omitted {
 function linkAt(file: string, known: Known): Leaf | Omitted {
   const target = readlinkSync(file, "buffer");
   if (!isUtf8(target)) return { omitted: "the link's target is not UTF-8" };
+  if (target.toString().startsWith("\uFEFF"))
+    return { omitted: "the link's target begins with a byte order mark" };
   if (target.length > limits.symlinkBytesMax)
     return { omitted: `the link's target is longer than ${limits.symlinkBytesMax} bytes` };
   known.cache?.noteLink(known.path, target.toString());

@@ -1,5 +1,5 @@
 import type { FastifyRequest } from "fastify";
-import { lookup as mimeOf } from "mrmime";
+import { lookup } from "mrmime";
 import { fromHex, toBase64 } from "../../core/base/index.ts";
 import type { Leaf } from "../../core/mirror/index.ts";
 import { ociTree } from "./oci.ts";
@@ -53,6 +53,12 @@ export function wishOf(request: FastifyRequest): string {
  * host and from one another.
  */
 const apart = "sandbox allow-scripts allow-forms allow-popups allow-downloads";
+
+function mimeOf(name: string): string | undefined {
+  // For a name such as `constructor`, the library returns a property that its table inherits.
+  const type: unknown = lookup(name);
+  return typeof type === "string" ? type : undefined;
+}
 
 function isActive(name: string): boolean {
   return /(html|svg|xml)/.test(mimeOf(name) ?? "");

@@ -30,10 +30,19 @@ const strict = {
 
 /**
  * Decodes bytes of any origin. Anything that {@link encode} would not have written is a fault: non-minimal, indefinite,
- * trailing or truncated bytes, maps, floats, tags.
+ * trailing or truncated bytes, maps, floats, tags. So is text that begins with a byte order mark (U+FEFF): the library
+ * drops the mark, every release has refused such messages, and all hosts must judge them alike.
  */
 export function decode(bytes: Uint8Array, itemsMax: number = limits.decodeItemsMax): Result<Value> {
-  const tokenizer = new CanonicalTokenizer(bytes, itemsMax);
+  return decodeBy(new CanonicalTokenizer(bytes, itemsMax), itemsMax);
+}
+
+/** {@link decode} for values with parts of a text, such as the names in a path. Any of them may begin with U+FEFF. */
+export function decodeWithMarks(bytes: Uint8Array): Result<Value> {
+  return decodeBy(new MarkKeepingTokenizer(bytes, limits.decodeItemsMax), limits.decodeItemsMax);
+}
+
+function decodeBy(tokenizer: CanonicalTokenizer, itemsMax: number): Result<Value> {
   let value: unknown;
   try {
     value = tokensToObject(tokenizer, strict);
@@ -46,7 +55,7 @@ export function decode(bytes: Uint8Array, itemsMax: number = limits.decodeItemsM
   // Where the bytes have no value, the library returns a symbol.
   if (!isValue(value, 0)) return notAllowed;
   // Strict tokens have one form each, except text: bytes that are not UTF-8 decode to other characters.
-  if (tokenizer.hasOddText && !equalBytes(encode(value), bytes)) return notCanonical;
+  if (tokenizer.hasOddText && !equalBytes(encode(value), tokenizer.data)) return notCanonical;
   return ok(value);
 }
 
@@ -130,6 +139,21 @@ class CanonicalTokenizer extends Tokenizer {
     const token = super.next();
     if (token.type === Type.string) this.hasOddText ||= !isPlain(token);
     if (token.type === Type.float) throw new CodedError("NOT_CANONICAL", "a float");
+    return token;
+  }
+}
+
+class MarkKeepingTokenizer extends CanonicalTokenizer {
+  override next(): ReturnType<Tokenizer["next"]> {
+    const from = this.pos();
+    const token = super.next();
+    if (token.type !== Type.string) return token;
+    // The low bits of the first byte are the length, or from 24 on say how many bytes it takes (RFC 8949 §3).
+    const minor = (this.data[from] ?? 0) & 31;
+    const at = from + 1 + (minor < 24 ? 0 : 2 ** (minor - 24));
+    const { data } = this;
+    const isMarked = data[at] === 0xef && data[at + 1] === 0xbb && data[at + 2] === 0xbf;
+    if (isMarked && at < this.pos()) token.value = `\uFEFF${token.value}`;
     return token;
   }
 }

@@ -1,4 +1,4 @@
-export { arrayHead, decode, encode, Pieces, type Value } from "./canonical.ts";
+export { arrayHead, decode, decodeWithMarks, encode, Pieces, type Value } from "./canonical.ts";
 export {
   bytes,
   digest,

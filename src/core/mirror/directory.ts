@@ -5,17 +5,19 @@ import {
   defined,
   fromHex,
   limits,
+  type Result,
   runToEnd,
   type Steps,
 } from "../base/index.ts";
 import {
+  decodeWithMarks,
   digest,
   encode,
   fields,
   list,
   natural,
   optional,
-  read,
+  readValue,
   require,
   type Shape,
   type Value,
@@ -82,8 +84,9 @@ export function nodeDigest(node: Uint8Array): Digest {
 }
 
 /** Decodes node bytes of any origin. Faults: MALFORMED_*. */
-export function readNode(bytes: Uint8Array): ReturnType<typeof read<DirectoryNode>> {
-  return read(bytes, nodeShape, "node");
+export function readNode(bytes: Uint8Array): Result<DirectoryNode> {
+  const decoded = decodeWithMarks(bytes);
+  return decoded.ok ? readValue(decoded.value, nodeShape, "node") : decoded;
 }
 
 /** A node is missing or unreadable. The store of a host is damaged then; a client has yet to fetch the node. */
