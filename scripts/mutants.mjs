@@ -124,7 +124,10 @@ const near = [
     /side-by-side|turns|blob-fetcher|small-content|server-pool/,
     ["slow-sources", "content-fetcher"],
   ],
-  [/large-intake|lent-answers|client\/overlap|arriving-blobs/, ["large-intake", "arriving-blobs"]],
+  [
+    /large-intake|lent-answers|client\/overlap|arriving-blobs/,
+    ["large-intake", "arriving-blobs", "content-swarm"],
+  ],
   [/codec\/canonical/, ["directory-reads"]],
   [/hash-pool/, ["hash-pool"]],
   [/publish-desk/, ["publish-desk", "desk-room"]],

@@ -1778,10 +1778,22 @@ export const mutants = [
     says: "a neighbour that gives one blob at a time stays the only source",
   },
   {
-    file: "app/replication/content-swarm.js",
-    find: "return this.#completeBegun(of);",
-    put: "return;",
+    file: "app/replication/arriving-blobs.js",
+    find: "!known.isBegun",
+    put: "true",
     says: "a file of which nobody offers one part is fetched again as a whole",
+  },
+  {
+    file: "app/replication/arriving-blobs.js",
+    find: "error instanceof ServerError || error instanceof BlobError",
+    put: "false",
+    says: "a half-finished file is asked for only in parts, whatever the answers",
+  },
+  {
+    file: "app/replication/content-swarm.js",
+    find: "patienceFor(wanted))",
+    put: "patienceFor(of.pieces))",
+    says: "a reader waits as long for the last part as for the whole file",
   },
   {
     file: "core/codec/canonical.js",

@@ -12,6 +12,7 @@ import {
   type Plan,
   type Published,
   planPublish,
+  policyOf,
   publishChanges,
   publishEmbargoed,
   refuseMassDeletion,
@@ -25,6 +26,7 @@ import { CodedError, limits } from "../core/base/index.ts";
 import {
   isTreeName,
   sealedTreeName,
+  signingRules,
   type UpdateSource,
   unsealedTreeName,
 } from "../core/mirror/index.ts";
@@ -50,7 +52,7 @@ import {
   witnessNotes,
 } from "./publish-report.ts";
 import { publisherCommands } from "./publisher-commands.ts";
-import { isSignedTree, withoutSignatures } from "./signatures.ts";
+import { withoutSignatures } from "./signatures.ts";
 import { withTemporary } from "./temporary.ts";
 import { futureTime } from "./time-flag.ts";
 import { tellWhyItWaits } from "./waiting-notes.ts";
@@ -182,7 +184,6 @@ export async function publish(
   }
   const stopTelling = tellWhyItWaits(trust, { tree, publisher: signer.publicKey });
   const publishing = publishChanges({ ...how, ...witnessOptions(options) });
-  const rememberRoot = rootKeeper({ tree, trust, options, head, plan, local, cache, client });
   const published = await warnIfInterrupted(tree, publishing).finally(() => {
     stopTelling();
     upload.stop();
@@ -194,7 +195,7 @@ export async function publish(
     isJson: options.output === "json",
     isToSeveral: upload.isToSeveral,
   });
-  await rememberRoot(published);
+  await rememberRoot({ tree, plan, local, cache, trust, client }, published);
 }
 
 /** While an update is on its way, a signal ends the command with a warning: nobody can take the update back. */
@@ -215,27 +216,28 @@ function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> 
 }
 
 /**
- * Returns what remembers the tree's root after an update, which saves the next run some time. It remembers nothing if no
- * server answers, or if the writers sign files of the tree. That is asked now, while the update is on its way.
+ * Remembers the root of the tree, which saves the next run some time. It does not if no server answers, or if the writers
+ * sign files of the tree: it then has other files than the directory.
  */
-function rootKeeper(
-  of: Pick<LocalRead, "local" | "cache"> &
-    Parameters<typeof isSignedTree>[0] & {
-      readonly head: VerifiedHead | undefined;
-      readonly plan: Plan;
-      readonly client: MirrorClient;
-    },
-): (published: Published) => Promise<void> {
-  const { tree, head, plan, local, cache, client } = of;
-  if (cache === undefined) return () => Promise.resolve();
-  const isSigned = (): Promise<boolean> => isSignedTree(of).catch(() => true);
-  const wasSigned = isSigned();
-  return async ({ verified: { state } }) => {
-    if (!isLikeLocal(plan, state?.height)) return;
-    if (await (state?.policy === head?.policy ? wasSigned : isSigned())) return;
-    const root = await client.rootOf(state, tree).catch(() => undefined);
-    if (root !== undefined) await cache.saveRoot(local, root);
-  };
+async function rememberRoot(
+  of: Pick<LocalRead, "local" | "cache"> & {
+    readonly tree: string;
+    readonly plan: Plan;
+    readonly trust: Trust;
+    readonly client: MirrorClient;
+  },
+  { verified: { state }, writer }: Published,
+): Promise<void> {
+  const { tree, plan, local, cache, trust, client } = of;
+  if (cache === undefined || state === undefined || !isLikeLocal(plan, state.height)) return;
+  const servers = [...new Set([writer, ...client.standings.map(({ url }) => url)])];
+  const [root, policy] = await Promise.all([
+    client.rootOf(state, tree).catch(() => undefined),
+    policyOf(state, trust, servers).catch(() => undefined),
+  ]);
+  if (root === undefined || policy === undefined) return;
+  if (signingRules(policy).every(({ rule }) => rule.tree !== tree))
+    await cache.saveRoot(local, root);
 }
 
 /** Two releases of one tree nearly always change the same files: the later one would be refused when its time comes. */

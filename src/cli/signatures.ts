@@ -27,16 +27,6 @@ interface Around {
   readonly options: CommonOptions;
 }
 
-/** Whether the writers sign files of a tree: it then has other files than the directory. */
-export async function isSignedTree({
-  tree,
-  trust,
-  options,
-}: Omit<Around, "local">): Promise<boolean> {
-  const policy = await certifiedPolicy(trust, serversOf(options, trust));
-  return signingRules(policy ?? { publishers: [] }).some(({ rule }) => rule.tree === tree);
-}
-
 /**
  * Leaves out differences that are signatures by the writers: a publisher must neither delete nor replace them, also if he
  * has made some himself.

@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import { afterEach, describe, mock, test } from "node:test";
+import { afterEach, describe, mock, type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../sim/index.ts";
 import { ChunkSums } from "../../src/app/client/index.ts";
 import { bulkHead } from "../../src/app/http/index.ts";
 import { ArrivingBlobs } from "../../src/app/replication/arriving-blobs.ts";
+import { BlobFetcher } from "../../src/app/replication/blob-fetcher.ts";
 import { ContentSwarm } from "../../src/app/replication/content-swarm.ts";
 import { ChangeLists, ContentFetcher, Offers } from "../../src/app/replication/index.ts";
 import { partBytes, piecesOf } from "../../src/app/replication/pieces.ts";
@@ -38,8 +39,8 @@ const files = [large, ...small].map((bytes, i) => {
 const list = encodeChanges({ tree: "t", baseHeight: 0, changes: files });
 const ref = { digest: changesDigest(list), bytes: list.length };
 
-/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece; `slow` sends parts barely fast enough; `spent` offers all but the first piece. */
-type Kind = "honest" | "silent" | "corrupt" | "stingy" | "slow" | "spent";
+/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece; `slow` sends parts barely fast enough; `spent` offers all but the first piece, and `lacking` does not have that one. */
+type Kind = "honest" | "silent" | "corrupt" | "stingy" | "slow" | "spent" | "lacking";
 
 /** Sends 80 kB a second. */
 function sendSlowly(response: ServerResponse, bytes: Uint8Array): void {
@@ -63,6 +64,7 @@ describe("fetching an update from several sources", () => {
 
   async function sourceOf(
     kind: Kind,
+    onNoOffer = (): void => undefined,
   ): Promise<{ readonly url: string; readonly asked: () => number }> {
     const blobs = new SimBlobStore();
     await blobs.putSmall([list, ...small].map((bytes) => ({ digest: digestOf(bytes), bytes })));
@@ -83,7 +85,8 @@ describe("fetching an update from several sources", () => {
       if (pathname.includes("/offers/")) {
         const wanted = Buffer.concat(body);
         const first = wanted.findIndex((byte) => byte > 0);
-        if (kind === "spent") wanted[0] = (wanted[0] ?? 0) & ~1;
+        if (kind === "spent" || kind === "lacking") wanted[0] = (wanted[0] ?? 0) & ~1;
+        if (wanted.every((byte) => byte === 0)) onNoOffer();
         if (kind === "stingy")
           return void response.end(wanted.map((byte, i) => (i === first ? byte & -byte : 0)));
         const bits =
@@ -94,6 +97,10 @@ describe("fetching an update from several sources", () => {
       }
       asked++;
       if (kind === "silent") return;
+      const isWhole = pathname.includes("/blob/");
+      if (kind === "lacking" && (isWhole || searchParams.get("bytes")?.startsWith("0-")))
+        return void response.writeHead(404).end();
+      if (isWhole) return void response.end(await blobs.read(digest));
       if (pathname.endsWith("/chunks")) return void response.end(listOf(await blobs.read(digest)));
       if (pathname.endsWith("/part")) {
         const [start = 0, end = 0] = (searchParams.get("bytes") ?? "").split("-").map(Number);
@@ -115,7 +122,7 @@ describe("fetching an update from several sources", () => {
   }
 
   async function fetched(kinds: readonly Kind[]): Promise<{ seconds: number; from: number }> {
-    const sources = await Promise.all(kinds.map(sourceOf));
+    const sources = await Promise.all(kinds.map((kind) => sourceOf(kind)));
     const urls = sources.map(({ url }) => url);
     const blobs = new SimBlobStore();
     await blobs.putSmall([{ digest: ref.digest, bytes: list }]);
@@ -185,31 +192,51 @@ describe("fetching an update from several sources", () => {
     assert.equal(missing.size, 0);
   });
 
-  test("a part that nobody offers is soon fetched from a writer, and no other one again", async (t) => {
-    const [{ url }, dead] = [await sourceOf("spent"), "http://127.0.0.1:0"];
-    const blobs = new SimBlobStore();
-    const arriving = new ArrivingBlobs(blobs);
-    const swarm = new ContentSwarm({ near: () => [url], anchors: () => [dead, url] }, arriving);
+  /** Fetches {@link large} from a neighbour that offers all but the first part, and a writer that offers nothing. */
+  async function lastPartFrom(t: TestContext, near: Kind, writer: Kind) {
     const now = performance.now.bind(performance);
-    let [aheadMs, bytes] = [0, 0];
+    let [aheadMs, refusals] = [0, 0];
     t.mock.method(performance, "now", () => now() + aheadMs);
-    const missing = new Map([[digestOf(large), large.length]]);
-    const rests: number[] = [];
-    await swarm.run(ref.digest, {
-      ...{ missing, pieces: piecesOf({ tree: "t", baseHeight: 0, changes: files.slice(0, 1) }) },
-      // Only the time for the missing part passes, not that for the whole file.
-      isOver: () => {
-        if (bytes === large.length - partBytes && rests.push(bytes) === 2) aheadMs = 12_200;
-        return rests.length > 4;
-      },
-      fetch: async () => true,
-      fetchPart: async (source, part) => {
-        if (source === dead) return false;
-        bytes += await arriving.bring(source, part, { base: undefined, patienceMs: 60_000 });
-        return true;
-      },
+    // The swarm waits 12.1 s for one part, and would wait 19 s for the whole file.
+    const onNoOffer = (): void => {
+      if (++refusals === 2) aheadMs = 13_000;
+    };
+    const urls = [(await sourceOf(near, onNoOffer)).url, (await sourceOf(writer)).url];
+    const [blobs, sent] = [new SimBlobStore(), [0, 0]];
+    const fetcher = new BlobFetcher({
+      ...{ blobs, log: { warn: () => undefined, debug: () => undefined } as never },
+      sources: () => urls.slice(1),
+      together: { near: () => urls.slice(0, 1), anchors: () => [] },
+      onBytes: (url, bytes) =>
+        void sent.splice(urls.indexOf(url), 1, (sent[urls.indexOf(url)] ?? 0) + bytes),
     });
-    assert.deepEqual([missing.size, bytes], [0, large.length]);
+    const pieces = piecesOf({ tree: "t", baseHeight: 0, changes: files.slice(0, 1) });
+    await fetcher.fetch([[digestOf(large), large.length]], {
+      update: { changes: ref.digest, pieces },
+      isWanted: () => refusals < 5,
+    });
+    assert.ok(blobs.has(digestOf(large)));
+    return sent;
+  }
+
+  test("a part that nobody offers is soon fetched from a neighbour, and no other one again", async (t) => {
+    assert.deepEqual(await lastPartFrom(t, "spent", "honest"), [large.length, 0]);
+  });
+
+  test("it is fetched from a writer if the neighbour lacks it", async (t) => {
+    assert.deepEqual(await lastPartFrom(t, "lacking", "honest"), [
+      large.length - partBytes,
+      partBytes,
+    ]);
+  });
+
+  test("the whole file is fetched if the parts of a source do not fit the list", {
+    timeout: 10_000,
+  }, async (t) => {
+    assert.deepEqual(await lastPartFrom(t, "lacking", "corrupt"), [
+      large.length - partBytes,
+      large.length,
+    ]);
   });
 
   test("a reader that has all of an update offers it to any neighbour; others ration it", async () => {

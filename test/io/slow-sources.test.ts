@@ -273,16 +273,20 @@ const afterSilence = (ms: number) => (response: ServerResponse) => {
 };
 const nothing = (response: ServerResponse) => response.end();
 
-async function fetchOne(t: TestContext, writers: readonly { url: string }[], need = "yes") {
+async function fetchOne(
+  t: TestContext,
+  writers: readonly { url: string }[],
+  need: "yes" | "if-there" = "yes",
+) {
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
   const fetcher = new BlobFetcher({ ...parts, sources: () => writers.map(({ url }) => url) });
   t.after(() => fetcher.stop());
-  const how = { hint: writers[0]?.url, needOf: () => need as "yes" };
+  const how = { hint: writers[0]?.url, needOf: () => need };
   await fetcher.fetch([[digestOf(one), one.length]], how);
   assert.ok(parts.blobs.has(digestOf(one)));
 }
 
-// A source may drip or be silent for 15 s before it is left for that.
+// Without turns, a source that drips is left after 15 s. The shorter time-out below would notice that.
 describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () => {
   test("one that is slow to answer gets its turn, although the first one drips", async (t) => {
     const [hint, honest] = [await claimant(t, drip), await claimant(t, afterSilence(1500))];

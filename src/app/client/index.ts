@@ -50,7 +50,7 @@ export {
   planPublish,
   refuseMassDeletion,
 } from "./plan.ts";
-export { certifiedPolicy } from "./policy-version.ts";
+export { certifiedPolicy, policyOf } from "./policy-version.ts";
 export { checkReceipt } from "./proven-lie.ts";
 export {
   ApprovalNeededError,

@@ -55,14 +55,23 @@ export async function certifiedPolicy(
     try {
       // One that kept the client waiting for the state comes last.
       const inOrder = client.standings.map(({ url }) => url);
-      const { answer } = await askAny(inOrder, (server, signal) =>
-        policyAt(server, { certified: head.policy, network: trust.network }, signal),
-      );
-      return answer;
+      return await policyOf(head, trust, inOrder);
     } catch (error) {
       if (performance.now() > endMs) throw error;
     }
   }
+}
+
+/** Returns the policy that a state names. Rejects if no server has it, as after a later change of the policy. */
+export async function policyOf(
+  { policy: certified }: VerifiedHead,
+  { network }: Trust,
+  servers: readonly string[],
+): Promise<Policy> {
+  const { answer } = await askAny(servers, (server, signal) =>
+    policyAt(server, { certified, network }, signal),
+  );
+  return answer;
 }
 
 /** Returns the newest state, or `undefined` if no server proves one. */

@@ -47,7 +47,7 @@ export class ScanCache {
     this.#root = root;
   }
 
-  /** Opens the cache of `directory` below `caches`. A missing or damaged one, or one of another version, is empty. */
+  /** Opens the cache of `directory` below `caches`. A missing or damaged one, or one of an unknown version, is empty. */
   static async open(caches: string, directory: string): Promise<ScanCache> {
     const name = createHash("sha256").update(realpathSync(directory)).digest("hex").slice(0, 32);
     const file = join(caches, `scan-${name}.json`);

@@ -20,11 +20,11 @@ export const stretchMs = 100;
 export async function walkLocal(root: string): Promise<Walked> {
   const walked: Walked = { paths: [], emptyDirectories: [], unreadable: [] };
   const left = [""];
-  let pauseMs = 0;
+  let pauseAtMs = 0;
   for (let prefix = left.pop(); prefix !== undefined; prefix = left.pop()) {
-    if (performance.now() >= pauseMs) {
+    if (performance.now() >= pauseAtMs) {
       await setImmediate();
-      pauseMs = performance.now() + stretchMs;
+      pauseAtMs = performance.now() + stretchMs;
     }
     const entries = entriesOf(join(root, prefix));
     if (entries.length === 0 && prefix !== "") walked.emptyDirectories.push(prefix.slice(0, -1));
@@ -51,7 +51,7 @@ function entriesOf(directory: string): readonly Entry[] {
     const entries = readdirSync(directory, { withFileTypes: true });
     if (!entries.some(({ name }) => name.includes("\uFFFD"))) return entries;
   } catch {
-    // If the file system names no types, Node looks at each entry, and does not find such a name.
+    // If the file system gives no types of entries, Node calls lstat with the decoded name, which fails.
   }
   try {
     return readdirSync(directory, { withFileTypes: true, encoding: "buffer" });

@@ -4,8 +4,16 @@ import { type Digest, equalBytes, limits } from "../../core/base/index.ts";
 import { chunksDigest } from "../../core/mirror/index.ts";
 import { BlobError, type BlobStore } from "../../io/ports/index.ts";
 import { ChunkSums } from "../client/index.ts";
-import { askBytes, askPieces, free, leastBytesPerMs, type Reach, stallMs } from "../http/index.ts";
-import type { Part, Parted } from "./pieces.ts";
+import {
+  askBytes,
+  askPieces,
+  free,
+  leastBytesPerMs,
+  type Reach,
+  ServerError,
+  stallMs,
+} from "../http/index.ts";
+import { type Part, type Parted, partsOf } from "./pieces.ts";
 import { type Patience, paceOf } from "./wanted.ts";
 
 const chunk = limits.blobChunkBytes;
@@ -33,21 +41,25 @@ const claimOf = ({ digest, size, chunks }: Parted): string => `${digest} ${size}
 class Arriving {
   readonly list: Uint8Array;
   /** What a publisher said of the blob. */
+  readonly blob: Parted;
   readonly claim: string;
   /** Resolves when the latest attempt to store the whole blob has ended. */
   storing: Promise<unknown> | undefined;
-  readonly #size: number;
   readonly #isHere: boolean[];
 
   constructor(list: Uint8Array, blob: Parted) {
     this.list = list;
     this.claim = claimOf(blob);
-    this.#size = blob.size;
+    this.blob = blob;
     this.#isHere = Array<boolean>(list.length / 32).fill(false);
   }
 
   get count(): number {
     return this.#isHere.length;
+  }
+
+  get isBegun(): boolean {
+    return this.#isHere.includes(true);
   }
 
   get isWhole(): boolean {
@@ -56,7 +68,7 @@ class Arriving {
 
   /** Whether all bytes from `start` to `end` have arrived. */
   has(start: number, end: number): boolean {
-    return end <= this.#size && this.lacking(start, end) === undefined;
+    return end <= this.blob.size && this.lacking(start, end) === undefined;
   }
 
   /**
@@ -68,7 +80,7 @@ class Arriving {
     const lacks = this.#isHere.slice(from, to).flatMap((isHere, i) => (isHere ? [] : [from + i]));
     const [first, last] = [lacks[0], lacks.at(-1)];
     if (first === undefined || last === undefined) return undefined;
-    return [first * chunk, Math.min(this.#size, (last + 1) * chunk)];
+    return [first * chunk, Math.min(this.blob.size, (last + 1) * chunk)];
   }
 
   /** Whether these bytes are the chunks from `start` on. */
@@ -192,6 +204,27 @@ export class ArrivingBlobs {
     for (const piece of pieces) free(piece);
     arriving.arrived(from, bytes);
     return bytes;
+  }
+
+  /**
+   * Fetches the rest of a blob of which some parts have arrived, and stores it. Does nothing more once the source lacks a
+   * part, or sends a wrong one: the list of chunks may be false, so the caller then asks for the blob as a whole.
+   */
+  async complete(
+    source: string,
+    { digest, size }: Pick<Parted, "digest" | "size">,
+    { onBytes, ...patience }: { readonly onBytes: (bytes: number) => void } & Patience,
+  ): Promise<void> {
+    const known = this.#known.get(digest);
+    if (known?.blob.size !== size || !known.isBegun) return;
+    try {
+      for (const part of partsOf(known.blob))
+        onBytes(await this.bring(source, part, { ...patience, base: undefined }));
+    } catch (error) {
+      if (error instanceof ServerError || error instanceof BlobError) return;
+      throw error;
+    }
+    await this.finish(known.blob);
   }
 
   /**

@@ -120,7 +120,7 @@ export class BlobFetcher {
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
   ): Promise<void> {
     let [backoff, fruitless, poorRounds] = [retryMs.first, 0, 0];
-    // The hinted source has the content first. If it holds on to it, the others will soon get it from the publisher.
+    // Only a hinted source has content that the others are about to get, so only then is it worth asking them again.
     const turns = hint === undefined ? undefined : new Turns(this.#blobs, this.#sources);
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
@@ -309,6 +309,8 @@ export class BlobFetcher {
       const large = [...missing].filter(([, size]) => size > limits.packedBlobBytesMax);
       await twoAtOnce(large, async ([digest, size]) => {
         const blob = { digest, size, base: bases.get(digest) };
+        const onBytes = (bytes: number): void => this.#onBytes(source, bytes);
+        await this.arriving.complete(source, blob, { ...patience, onBytes });
         await this.#large.fetch(source, blob, patience);
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });

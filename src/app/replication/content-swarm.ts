@@ -22,9 +22,12 @@ const avoidMs = { firstMs: 500, longestMs: 30_000 };
  * Time without progress after which the swarm gives up, milliseconds: `least` plus a share for each byte that is still
  * missing. The caller then asks every source for everything.
  */
-function giveUpMs(wanted: readonly Lacking[]): number {
-  const [least, longest, bytesPerMs] = [10_000, 60_000, 1000];
-  return Math.min(longest, least + wanted.reduce((sum, { size }) => sum + size, 0) / bytesPerMs);
+const giveUpMs = { least: 10_000, longest: 60_000 };
+const bytesPerMs = 1000;
+
+function patienceFor(wanted: readonly Lacking[]): number {
+  const bytes = wanted.reduce((sum, { size }) => sum + size, 0);
+  return Math.min(giveUpMs.longest, giveUpMs.least + bytes / bytesPerMs);
 }
 
 /** The hosts from which content is fetched. */
@@ -95,7 +98,7 @@ export class ContentSwarm {
       if (wanted.length === 0) return;
       // Progress is looked at first: a round with large parts may take longer than the patience.
       if (wanted.length < before) [restedMs, lastMs] = [restMs.first, performance.now()];
-      else if (performance.now() >= lastMs + giveUpMs(wanted)) return this.#completeBegun(of);
+      else if (performance.now() >= lastMs + patienceFor(wanted)) return;
       else {
         await sleep(restedMs * (0.5 + Math.random()));
         restedMs = Math.min(2 * restedMs, restMs.longest);
@@ -108,24 +111,6 @@ export class ContentSwarm {
       const plan = rarestFirst(wanted, holders, { random: this.#random, room: roomBytes });
       for (const source of plan.keys()) failedIn.set(source, round);
       for (const source of await this.#fetchAll(plan, of, outrun)) failedIn.delete(source);
-    }
-  }
-
-  /**
-   * Fetches the rest of half-finished blobs from the writers, although they offer it no more: they gave it to hosts that
-   * this one does not know, or that keep it. The caller would fetch these blobs again from their first byte.
-   */
-  async #completeBegun(of: Together): Promise<void> {
-    const isHere = ({ part }: Piece): boolean => part !== undefined && this.#isHere(part);
-    const begun = new Set(of.pieces.filter(isHere).map(({ digest }) => digest));
-    let wanted = await this.#wanted(of);
-    for (const source of this.#random.shuffled(this.#sources.anchors())) {
-      const rest = wanted
-        .map(({ piece }) => piece)
-        .filter((piece) => begun.has((of.pieces[piece] as Piece).digest));
-      if (rest.length === 0 || of.isOver()) return;
-      await this.#fetchAll([[source, rest]], of, new Set());
-      wanted = await this.#wanted(of);
     }
   }
 

@@ -44,16 +44,15 @@ export function piecesOf({ changes }: ChangeList): readonly Piece[] {
     if (chunks === undefined || size <= partBytes || parts > piecesMax)
       pieces.push({ digest, size });
     else
-      for (let start = 0; start < size; start += partBytes) {
-        const end = Math.min(size, start + partBytes);
-        pieces.push({
-          digest,
-          size: end - start,
-          part: { blob: { digest, size, chunks }, start, end },
-        });
-      }
+      for (const part of partsOf({ digest, size, chunks }))
+        pieces.push({ digest, size: part.end - part.start, part });
   }
   return pieces;
+}
+
+export function* partsOf(blob: Parted): Generator<Part> {
+  for (let start = 0; start < blob.size; start += partBytes)
+    yield { blob, start, end: Math.min(blob.size, start + partBytes) };
 }
 
 /** Returns what a piece counts for in an offer, in bytes. Tiny ones take time by their number. */

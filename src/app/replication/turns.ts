@@ -3,8 +3,9 @@ import type { Digest } from "../../core/base/index.ts";
 import type { BlobStore } from "../../io/ports/index.ts";
 import { ask, drop } from "../http/index.ts";
 
-/** Time between two looks, that a source has to answer, and of the first turn, milliseconds. */
+/** Interval at which the other sources are asked, and how long each may take to answer, milliseconds. */
 const lookMs = 1000;
+const firstTurnMs = 1000;
 
 /**
  * Gives slow sources their turns for the content of one update. A slow source may be cheating, and so may one that says it
@@ -15,14 +16,14 @@ export class Turns {
   readonly #sources: () => readonly string[];
   /** Source → length of its last turn that ended early, milliseconds. */
   readonly #lastMs = new Map<string, number>();
-  #turnMs = lookMs;
+  #turnMs = firstTurnMs;
 
   constructor(blobs: Pick<BlobStore, "has">, sources: () => readonly string[]) {
     this.#blobs = blobs;
     this.#sources = sources;
   }
 
-  /** Orders sources: those without a turn so far come first, and the last one that had one comes last. */
+  /** Orders sources: those that were never left come first, and the one that was left last comes last. */
   order(sources: readonly string[]): readonly string[] {
     const lastOf = (source: string): number => this.#lastMs.get(source) ?? 0;
     return sources.toSorted((a, b) => lastOf(a) - lastOf(b));
@@ -42,17 +43,22 @@ export class Turns {
       const [digest] = missing.keys();
       if (digest === undefined || this.#blobs.has(digest)) return;
       const others = tookMs < this.#turnMs ? [] : this.#sources().filter((one) => one !== source);
-      const claims = await Promise.all(others.map((other) => isAt(other, digest, signal)));
-      if (claims.includes(true)) break;
+      if (await isAtAny(others, digest, signal)) break;
     }
     this.#lastMs.set(source, this.#turnMs);
     this.#turnMs *= 2;
   }
 }
 
-async function isAt(source: string, digest: Digest, signal: AbortSignal): Promise<boolean> {
+function isAtAny(
+  sources: readonly string[],
+  digest: Digest,
+  signal: AbortSignal,
+): Promise<boolean> {
   const how = { method: "HEAD", patienceMs: lookMs, signal } as const;
-  const answer = await ask(`${source}/.smalti/blob/sha256/${digest}`, how).catch(() => undefined);
-  if (answer !== undefined) drop(answer.body);
-  return answer !== undefined;
+  const claims = sources.map(async (source) => {
+    drop((await ask(`${source}/.smalti/blob/sha256/${digest}`, how)).body);
+    return true;
+  });
+  return Promise.any(claims).catch(() => false);
 }
