@@ -129,6 +129,7 @@ const near = [
     ["large-intake", "arriving-blobs", "content-swarm"],
   ],
   [/codec\/canonical/, ["directory-reads"]],
+  [/committee\/configuration/, ["stored-membership"]],
   [/hash-pool/, ["hash-pool"]],
   [/publish-desk/, ["publish-desk", "desk-room"]],
   [/storage\/state-store/, ["ports", "state-store"]],

@@ -1785,8 +1785,8 @@ export const mutants = [
   },
   {
     file: "app/replication/arriving-blobs.js",
-    find: "error instanceof ServerError || error instanceof BlobError",
-    put: "false",
+    find: "isOwnFault(error) ||",
+    put: "true ||",
     says: "a half-finished file is asked for only in parts, whatever the answers",
   },
   {
@@ -1794,6 +1794,12 @@ export const mutants = [
     find: "patienceFor(wanted))",
     put: "patienceFor(of.pieces))",
     says: "a reader waits as long for the last part as for the whole file",
+  },
+  {
+    file: "core/committee/configuration.js",
+    find: "5 * parametersMax",
+    put: "4 * parametersMax",
+    says: "a proposed rule grows until the state cannot be read",
   },
   {
     file: "core/codec/canonical.js",

@@ -4,7 +4,7 @@ import { type Command, Option } from "commander";
 import { isAnyAddress, loadGenesis, splitEndpoint } from "../app/config/index.ts";
 import { ConfigError, consensusOf, parseWriterEntry } from "../app/genesis/index.ts";
 import { checkedGenesis } from "../app/setup/index.ts";
-import { jsonPart } from "../core/base/index.ts";
+import { jsonPart, limits } from "../core/base/index.ts";
 import type { Member } from "../core/committee/index.ts";
 import type { RuleName } from "../core/dag/index.ts";
 import { readSaved } from "../io/files/index.ts";
@@ -106,6 +106,12 @@ export async function writeGenesis(
 
 /** Throws GENESIS_ADDRESS if the addresses of a writer are ones that others cannot reach. */
 export function refuseUnreachable(name: string, http: string, address: string): void {
+  // Hosts could not read the configuration of the next epoch, which has both.
+  if ([http, address].some((one) => one.length > limits.hostAddressMax || one.startsWith("\uFEFF")))
+    throw new ConfigError(
+      "GENESIS_ADDRESS",
+      `an address of the writer ${name} has more than ${limits.hostAddressMax} characters, or begins with a byte order mark; correct its entry (smalti init --external, --net-external)`,
+    );
   const isHttp = !/\s/.test(http) && URL.canParse(http) && !isAnyAddress(new URL(http).hostname);
   if (isHttp && !isAnyAddress(splitEndpoint(address).host)) return;
   throw new ConfigError(

@@ -6,6 +6,7 @@ import { put } from "../support/ecosystem.ts";
 import { ecosystems } from "../support/ecosystems.ts";
 import { joinerOf } from "../support/joiner.ts";
 import { type HostProcess, type Net, startNet, until } from "../support/net.ts";
+import { isRootRemembered } from "../support/publishing.ts";
 import { isLong } from "../support/scope.ts";
 import { needing, needTools, runTool, type Tool } from "../support/tools.ts";
 
@@ -90,6 +91,7 @@ describe("a key that the writers hold together", needing(...tools), () => {
       await put(join(source, file), file.endsWith("Release") ? `Origin: ${text}` : text);
     const publish = ["publish", source, "signed", "--delete", "--key", net.testnet.publisherKey];
     assert.match(await net.must(...publish, ...from()), /published/);
+    assert.ok(!(await isRootRemembered(net, source)), "the tree has signatures besides");
     assert.match(await net.must(...publish, ...from()), /nothing to publish/);
     const copy = join(net.directory, `copy-${generation}`);
     await net.must("get", "signed", copy, ...from());

@@ -39,8 +39,8 @@ const files = [large, ...small].map((bytes, i) => {
 const list = encodeChanges({ tree: "t", baseHeight: 0, changes: files });
 const ref = { digest: changesDigest(list), bytes: list.length };
 
-/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece; `slow` sends parts barely fast enough; `spent` offers all but the first piece, and `lacking` does not have that one. */
-type Kind = "honest" | "silent" | "corrupt" | "stingy" | "slow" | "spent" | "lacking";
+/** Behaviour of a source. `silent` offers everything and sends nothing; `corrupt` sends wrong bytes; `stingy` offers one piece; `slow` sends parts barely fast enough; `spent` offers all but the first piece, and `lacking` does not have that one; `breaking` breaks off in each part. */
+type Kind = "honest" | "silent" | "corrupt" | "stingy" | "slow" | "spent" | "lacking" | "breaking";
 
 /** Sends 80 kB a second. */
 function sendSlowly(response: ServerResponse, bytes: Uint8Array): void {
@@ -104,6 +104,7 @@ describe("fetching an update from several sources", () => {
       if (pathname.endsWith("/chunks")) return void response.end(listOf(await blobs.read(digest)));
       if (pathname.endsWith("/part")) {
         const [start = 0, end = 0] = (searchParams.get("bytes") ?? "").split("-").map(Number);
+        if (kind === "breaking") return void response.write("x", () => response.destroy());
         const part = corrupted((await blobs.read(digest)).subarray(start, end));
         return kind === "slow" ? sendSlowly(response, part) : void response.end(part);
       }
@@ -237,6 +238,11 @@ describe("fetching an update from several sources", () => {
       large.length - partBytes,
       large.length,
     ]);
+  });
+
+  test("the whole file is fetched if no part arrives in one go", { timeout: 10_000 }, async (t) => {
+    const sent = await lastPartFrom(t, "lacking", "breaking");
+    assert.deepEqual(sent, [large.length - partBytes, large.length]);
   });
 
   test("a reader that has all of an update offers it to any neighbour; others ration it", async () => {

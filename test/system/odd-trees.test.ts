@@ -4,14 +4,14 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { planPublish, publishChanges, scanDirectory } from "../../src/app/client/index.ts";
-import { Prng } from "../../src/core/base/index.ts";
+import { limits, Prng } from "../../src/core/base/index.ts";
 import { HostileServer } from "../support/hostile-server.ts";
 import { LightProcess } from "../support/light.ts";
 import { seedOf } from "../support/load.ts";
 import { type Net, startNet, until } from "../support/net.ts";
 import { type OddTree, OddTrees, readTree, writeTree } from "../support/odd-tree.ts";
 import { publisherOf } from "../support/publisher.ts";
-import { publishText } from "../support/publishing.ts";
+import { isRootRemembered, publishText } from "../support/publishing.ts";
 import { fetchRaw, talk } from "../support/raw-http.ts";
 import { isLong } from "../support/scope.ts";
 
@@ -42,6 +42,24 @@ describe("unusual trees and requests", () => {
     return height;
   }
 
+  const one = { kind: "file", bytes: "1", executable: false } as const;
+
+  /** Publishes {@link one} at paths that no scan of a directory yields. */
+  async function publishAs(tree: string, paths: readonly string[]): Promise<void> {
+    await writeTree(at("one"), new Map([["x", one]]));
+    const local = await scanDirectory(at("one"));
+    const differences = paths.map((path) => ({
+      path,
+      before: undefined,
+      after: local.get("x")?.leaf,
+    }));
+    const plan = planPublish({ tree, baseHeight: 0, differences, delete: false });
+    const { trust, key } = await publisherOf(net);
+    await publishChanges({ trust, writers: servers.slice(0, 1), signer: key.signer, plan, local });
+    // All hosts and `light` have it once they have a later update.
+    await publish(at("one"), `after-${paths.length}`);
+  }
+
   /** Whether a path leads through a link, or is one. */
   function isBehindLink(path: string, tree: OddTree): boolean {
     const names = path.split("/");
@@ -56,6 +74,7 @@ describe("unusual trees and requests", () => {
     ]);
     await writeTree(at("equal"), tree);
     const first = await publish(at("equal"), "equal");
+    assert.ok(await isRootRemembered(net, at("equal")));
     for (const server of servers) {
       await rm(at("copy"), { recursive: true, force: true });
       await net.must("get", "equal", at("copy"), "--from", server);
@@ -76,14 +95,8 @@ describe("unusual trees and requests", () => {
   test("a name that begins with a byte order mark stops no host, and is served", async () => {
     // Earlier releases of `publish` did not leave it out.
     const path = "d/\uFEFFx";
-    const thing = { kind: "file", bytes: "1", executable: false } as const;
-    await writeTree(at("marked"), new Map([["d/y", thing]]));
-    const local = await scanDirectory(at("marked"));
-    const file = local.get("d/y") ?? assert.fail();
-    const differences = [{ path, before: undefined, after: file.leaf }];
-    const plan = planPublish({ tree: "marked", baseHeight: 0, differences, delete: false });
-    const { trust, key } = await publisherOf(net);
-    await publishChanges({ trust, writers: servers.slice(0, 1), signer: key.signer, plan, local });
+    await publishAs("marked", [path]);
+    await writeTree(at("marked"), new Map([["d/y", one]]));
     await publish(at("marked"), "marked");
     assert.equal(await net.must("cat", `marked/${path}`), "1");
     for (const base of [...servers, light.url])
@@ -91,10 +104,26 @@ describe("unusual trees and requests", () => {
     await net.must("audit", net.host("r0").http, "--full");
   });
 
+  test("paths at the limits are served and proven, although the tree's name comes before them", async () => {
+    const [deep, long] = [
+      `${"d/".repeat(127)}x`,
+      `${`${"n".repeat(240)}/`.repeat(16)}${"x".repeat(240)}`,
+    ];
+    assert.equal(long.length, limits.pathBytesMax);
+    const tree = "t".repeat(limits.treeNameBytesMax);
+    await publishAs(tree, [deep, long]);
+    for (const path of [deep, long]) {
+      assert.equal(await net.must("cat", `${tree}/${path}`), "1");
+      await net.must("proof", "make", `${tree}/${path}`, "--out", at("limit.proof"));
+      for (const base of [...servers, light.url])
+        assert.equal((await fetchRaw(base, `/${tree}/${path}`)).body.toString(), "1");
+    }
+    await net.must("audit", net.host("r0").http, "--full");
+  });
+
   test("files that are named like the properties of every object are served", async () => {
     const names = ["constructor", "__proto__", "a.constructor"];
-    const thing = { kind: "file", bytes: "1", executable: false } as const;
-    await writeTree(at("inherited"), new Map(names.map((name) => [name, thing])));
+    await writeTree(at("inherited"), new Map(names.map((name) => [name, one])));
     await publish(at("inherited"), "constructor");
     for (const base of [...servers, light.url])
       for (const name of names) {

@@ -16,7 +16,7 @@ import {
   toBase64,
 } from "../../core/base/index.ts";
 import { type Network, refoundingsOf } from "../../core/committee/index.ts";
-import { parsePath } from "../../core/mirror/index.ts";
+import { parseTreePath } from "../../core/mirror/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
 import type { BlobStore } from "../../io/ports/index.ts";
 import type { PossessionQuestion } from "../gateway/index.ts";
@@ -95,7 +95,7 @@ export class PossessionDesk {
   #shouldHave(content: Digest, { height, path }: NonNullable<PossessionQuestion["at"]>): boolean {
     const { archive, heads, content: kept } = this.#parts;
     const { retainer } = kept;
-    const names = parsePath(path);
+    const names = parseTreePath(path);
     const record = height <= heads.servedHeight ? archive.height(height) : undefined;
     if (!names.ok || record === undefined || !retainer.keeps(height)) return false;
     const [tree = "", ...below] = names.value;

@@ -1,7 +1,7 @@
 import type { FastifyInstance, FastifyReply } from "fastify";
 import { bigEndian } from "../../core/base/index.ts";
 import { consistencyProof } from "../../core/crypto/index.ts";
-import { parsePath } from "../../core/mirror/index.ts";
+import { parseTreePath } from "../../core/mirror/index.ts";
 import { writeConsistency, writePathProof } from "../../core/proof/index.ts";
 import { natural, refuseCode } from "./answers.ts";
 import type { GatewayHost } from "./host-api.ts";
@@ -94,7 +94,7 @@ function proofRoutes(server: FastifyInstance, now: () => GatewayHost): void {
   server.get("/.smalti/proof/:height/*", (request, reply) => {
     const { height: text, "*": path } = request.params as { height: string; "*": string };
     const height = natural(text);
-    const names = parsePath(path.replace(/\/$/, ""));
+    const names = parseTreePath(path.replace(/\/$/, ""));
     if (!names.ok) return refuseCode(reply, names.error.code, names.error.detail);
     const { head, served, servedHeight, archive } = now();
     const name = names.value.join("/");

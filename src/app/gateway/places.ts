@@ -1,4 +1,4 @@
-import { type Entry, parsePath } from "../../core/mirror/index.ts";
+import { type Entry, parseTreePath } from "../../core/mirror/index.ts";
 import type { PinnedTrees } from "../store/index.ts";
 import { pinnedState } from "./pinned.ts";
 import type { Refusal } from "./refuse.ts";
@@ -35,7 +35,7 @@ export async function placeOf(host: TreeHost, path: string): Promise<Place | Ref
   const isMoving = pinned?.isMoving === true;
   const at = { via: [], record, isPinned, isForEver, isMoving, hasSlash };
   if (trimmed === "") return { ...at, tree: "", names: [] };
-  const parsed = parsePath(trimmed);
+  const parsed = parseTreePath(trimmed);
   if (!parsed.ok) return { status: 400, code: parsed.error.code, message: parsed.error.detail };
   const [tree = "", ...names] = parsed.value;
   return { ...at, tree, names };

@@ -14,7 +14,7 @@ import {
   stallMs,
 } from "../http/index.ts";
 import { type Part, type Parted, partsOf } from "./pieces.ts";
-import { type Patience, paceOf } from "./wanted.ts";
+import { isOwnFault, type Patience, paceOf } from "./wanted.ts";
 
 const chunk = limits.blobChunkBytes;
 /** Name of the unfinished files that arrive in parts. Those that arrive from start to end are separate. */
@@ -45,6 +45,8 @@ class Arriving {
   readonly claim: string;
   /** Resolves when the latest attempt to store the whole blob has ended. */
   storing: Promise<unknown> | undefined;
+  /** Sources that failed to send the rest. */
+  readonly failed = new Set<string>();
   readonly #isHere: boolean[];
 
   constructor(list: Uint8Array, blob: Parted) {
@@ -207,8 +209,8 @@ export class ArrivingBlobs {
   }
 
   /**
-   * Fetches the rest of a blob of which some parts have arrived, and stores it. Does nothing more once the source lacks a
-   * part, or sends a wrong one: the list of chunks may be false, so the caller then asks for the blob as a whole.
+   * Fetches the rest of a blob of which some parts have arrived, and stores it. If that fails, the caller asks for the blob as a
+   * whole, which needs no true list of chunks, and resumes where a transfer broke off. Each source may fail here once.
    */
   async complete(
     source: string,
@@ -216,13 +218,14 @@ export class ArrivingBlobs {
     { onBytes, ...patience }: { readonly onBytes: (bytes: number) => void } & Patience,
   ): Promise<void> {
     const known = this.#known.get(digest);
-    if (known?.blob.size !== size || !known.isBegun) return;
+    if (known?.blob.size !== size || !known.isBegun || known.failed.has(source)) return;
     try {
       for (const part of partsOf(known.blob))
         onBytes(await this.bring(source, part, { ...patience, base: undefined }));
     } catch (error) {
-      if (error instanceof ServerError || error instanceof BlobError) return;
-      throw error;
+      if (isOwnFault(error) || patience.signal?.aborted === true) throw error;
+      if (!(error instanceof ServerError)) known.failed.add(source);
+      return;
     }
     await this.finish(known.blob);
   }

@@ -19,6 +19,7 @@ import {
   consensusValue,
   faultsShape,
   type NamedConsensus,
+  storedConsensusShape,
 } from "./configuration.ts";
 import {
   type JoinRequest,
@@ -165,6 +166,23 @@ const broughtShape: Shape<BroughtKey> = (value, what) => {
   };
 };
 
+function ruleShape(named: Shape<NamedConsensus>): Shape<CommitteeChange> {
+  return (value, what) => {
+    const [, faults, consensus] = fields(3)(value, what);
+    return {
+      kind: "rule",
+      faults: faultsShape(faults, `${what}.faults`),
+      consensus: named(consensus, `${what}.consensus`),
+    };
+  };
+}
+
+/** Reads a change that a host has written into its state. */
+export const storedChangeShape: Shape<CommitteeChange> = (value, what) => {
+  const isRule = Array.isArray(value) && value[0] === 4;
+  return (isRule ? ruleShape(storedConsensusShape) : changeShape)(value, what);
+};
+
 const changeShapes: readonly Shape<CommitteeChange>[] = [
   (value, what) => ({ kind: "add", join: joinRequestShape(fields(2)(value, what)[1], what) }),
   (value, what) => ({ kind: "remove", nodeKey: publicKey(fields(2)(value, what)[1], what) }),
@@ -186,14 +204,7 @@ const changeShapes: readonly Shape<CommitteeChange>[] = [
       labels: labelsShape(labels, `${what}.labels`),
     };
   },
-  (value, what) => {
-    const [, faults, consensus] = fields(3)(value, what);
-    return {
-      kind: "rule",
-      faults: faultsShape(faults, `${what}.faults`),
-      consensus: consensusShape(consensus, `${what}.consensus`),
-    };
-  },
+  ruleShape(consensusShape),
   (value, what) => {
     const [, administrators, threshold] = fields(3)(value, what);
     return {

@@ -67,14 +67,21 @@ export function consensusValue({ algorithm, parameters }: NamedConsensus): Value
 /** Longest parameters of an algorithm, in characters of JSON. */
 const parametersMax = 4096;
 
-export const consensusShape: Shape<NamedConsensus> = (value, what) => {
-  const [algorithm, parameters] = fields(2)(value, what);
-  const json = text(parametersMax)(parameters, `${what}.parameters`);
-  return {
-    algorithm: text(64)(algorithm, `${what}.algorithm`),
-    parameters: parsed(json, `${what}.parameters`),
+function consensusWithin(max: number): Shape<NamedConsensus> {
+  return (value, what) => {
+    const [algorithm, parameters] = fields(2)(value, what);
+    const json = text(max)(parameters, `${what}.parameters`);
+    return {
+      algorithm: text(64)(algorithm, `${what}.algorithm`),
+      parameters: parsed(json, `${what}.parameters`),
+    };
   };
-};
+}
+
+/** Reads an algorithm that an administrator proposes. */
+export const consensusShape: Shape<NamedConsensus> = consensusWithin(parametersMax);
+/** Reads {@link consensusValue}. JSON can grow when it is written again: `1e20,` becomes 22 characters. */
+export const storedConsensusShape: Shape<NamedConsensus> = consensusWithin(5 * parametersMax);
 
 function parsed(json: string, what: string): unknown {
   let value: unknown;
@@ -101,7 +108,7 @@ export const configurationShape: Shape<EpochConfiguration> = (value, what) => {
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     faults: faultsShape(faults, `${what}.faults`),
-    consensus: consensusShape(consensus, `${what}.consensus`),
+    consensus: storedConsensusShape(consensus, `${what}.consensus`),
     members: list(memberShape, limits.committeeWritersMax)(members, `${what}.members`),
     administrators: list(publicKey, limits.grantsMax)(administrators, `${what}.administrators`),
     threshold: natural(limits.grantsMax)(threshold, `${what}.threshold`),

@@ -19,7 +19,7 @@ import {
   type Shape,
   type Value,
 } from "../codec/index.ts";
-import { changeShape, changeValue } from "./changes.ts";
+import { changeValue, storedChangeShape } from "./changes.ts";
 import { configurationShape, configurationValue } from "./configuration.ts";
 import type { FreshKeys, Membership, PlannedChange, Proposal, SnapshotRef } from "./membership.ts";
 
@@ -56,7 +56,7 @@ export function membershipValue(membership: Membership): Value {
 
 const plannedShape: Shape<PlannedChange> = (value, what) => {
   const [id, change] = fields(2)(value, what);
-  return { id: digest(id, `${what}.id`), change: changeShape(change, `${what}.change`) };
+  return { id: digest(id, `${what}.id`), change: storedChangeShape(change, `${what}.change`) };
 };
 
 const proposalShape: Shape<readonly [Digest, Proposal]> = (value, what) => {
@@ -64,7 +64,7 @@ const proposalShape: Shape<readonly [Digest, Proposal]> = (value, what) => {
   return [
     digest(id, `${what}.id`),
     {
-      change: changeShape(change, `${what}.change`),
+      change: storedChangeShape(change, `${what}.change`),
       nonce: toHex(exactBytes(16)(nonce, `${what}.nonce`)),
       proposer: publicKey(proposer, `${what}.proposer`),
       signers: new Set(list(publicKey, signersMax)(signers, `${what}.signers`)),

@@ -111,6 +111,7 @@ export {
   isTreeName,
   nameFault,
   parsePath,
+  parseTreePath,
   sealedTreeName,
   unsealedTreeName,
 } from "./path.ts";

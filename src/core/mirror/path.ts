@@ -60,6 +60,15 @@ export function parsePath(path: string): Result<readonly string[]> {
   return ok(names);
 }
 
+/** Like {@link parsePath}, for a path that begins with the name of its tree. That name does not count for the limits. */
+export function parseTreePath(path: string): Result<readonly string[]> {
+  const end = path.indexOf("/");
+  const tree = path.slice(0, end);
+  if (end < 0 || !isTreeName(tree)) return parsePath(path);
+  const names = parsePath(path.slice(end + 1));
+  return names.ok ? ok([tree, ...names.value]) : names;
+}
+
 /** Folds case, normalises Unicode and drops invisible characters, as file systems do when they compare names. */
 function fold(path: string): string {
   const visible = path.normalize("NFKD").replace(/\p{Default_Ignorable_Code_Point}/gu, "");

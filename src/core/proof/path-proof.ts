@@ -10,7 +10,7 @@ import {
   utf8,
 } from "../base/index.ts";
 import { bytes, encode, fields, list, read, type Shape, text } from "../codec/index.ts";
-import { type Entry, parsePath } from "../mirror/index.ts";
+import { type Entry, parseTreePath } from "../mirror/index.ts";
 import { certifiedBy, type Trust } from "./certified.ts";
 import { extendTrust } from "./epoch-hop.ts";
 import { entryIn, provenState, type StateProof } from "./state-proof.ts";
@@ -61,7 +61,7 @@ const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsKept);
 const extraShape: Shape<Extra> = (value, what) => {
   const [path, leaf, body, nodes, hops = []] = fields(4, 1)(value, what);
   return {
-    path: text(limits.pathBytesMax + limits.treeNameBytesMax)(path, `${what}.path`),
+    path: text(limits.treeNameBytesMax + 1 + limits.pathBytesMax)(path, `${what}.path`),
     leaf: bytes(4096)(leaf, `${what}.leaf`),
     body: bytes(4096)(body, `${what}.body`),
     nodes: list(bytes(limits.proofBytesMax), limits.pathDepthMax * 8)(nodes, `${what}.nodes`),
@@ -116,7 +116,7 @@ export function checkPathProof(trust: Trust, written: string): Result<ProvenPath
   if (!state.ok) return state;
   const { body, tsMs } = state.value;
   const { path } = proof.value;
-  const names = parsePath(path);
+  const names = parseTreePath(path);
   if (!names.ok) return names;
   const entry = entryIn(proof.value.nodes, body.trees, names.value);
   if (!entry.ok) return entry;
