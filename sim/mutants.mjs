@@ -1802,6 +1802,12 @@ export const mutants = [
     says: "a proposed rule grows until the state cannot be read",
   },
   {
+    file: "core/accountability/verdict.js",
+    find: "decode(node).ok",
+    put: "true",
+    says: "evidence convicts that earlier releases ignore",
+  },
+  {
     file: "core/codec/canonical.js",
     find: "isMarked && at < this.pos()",
     put: "false",

@@ -24,6 +24,7 @@ import {
   logOf,
   ofDag,
   published,
+  publishedWithLink,
   rootOfText,
   served,
 } from "../support/evidence-cast.ts";
@@ -268,6 +269,15 @@ test("only receipts for paths of files convict, and a path is decoded as hosts s
   }
   const receipt = served(cast, { nonce: '"\n', content: digestOf("a lie") });
   assert.equal(verdictOf({ kind: "wrong-answer", receipt, proof: published(cast) }).ok, false);
+});
+
+test("a proof through a name with a byte order mark convicts nobody, as in earlier releases", () => {
+  const receipt = served(cast, { content: digestOf("a lie") });
+  const verdicts = ["link", "\uFEFFlink"].map((link) => {
+    const said = verdictOf({ kind: "wrong-answer", receipt, proof: publishedWithLink(cast, link) });
+    return said.ok ? "convicted" : said.error.code;
+  });
+  assert.deepEqual(verdicts, ["convicted", "INCOMPLETE_PROOF"]);
 });
 
 test("an answer from before a refounding convicts nobody, where the heights were made anew", () => {

@@ -182,7 +182,7 @@ export const heights = [7, 8] as const;
 export type PublishedHeight = (typeof heights)[number];
 const leafIndexOf = { 7: 3, 8: 5 } as const;
 
-function stateAt(height: PublishedHeight, isForged = false) {
+function stateAt(height: PublishedHeight, isForged = false, link = "link") {
   const nodes: Uint8Array[] = [];
   const store = new DirectoryStore(
     () => undefined,
@@ -203,7 +203,7 @@ function stateAt(height: PublishedHeight, isForged = false) {
   const certified = height === 7 ? contents.file : contents.later;
   const tree = directory({
     "a file": file(isForged ? contents.never : certified),
-    link: { kind: "link", target: "a file" },
+    [link]: { kind: "link", target: "a file" },
     ...(height === 7 ? { sub } : {}),
   });
   const trees = directory({ alpha: tree });
@@ -238,6 +238,14 @@ export function published(
     hashes: inclusionProof(leafIndex, log.size, log.read),
     note: noteOf(by, checkpoint, by.network.quorum - (isForged ? 1 : 0)),
   };
+}
+
+/** Like {@link published}, in a log of one leaf, with another name for the link. */
+export function publishedWithLink(by: Pick<Cast, "network" | "signer">, link: string): StateProof {
+  const state = stateAt(7, false, link);
+  const { origin, epoch } = by.network;
+  const root = rootOf(append(emptyFrontier, state.leaf).frontier);
+  return { ...state, leafIndex: 0, hashes: [], note: noteOf(by, { origin, epoch, size: 1, root }) };
 }
 
 /** Returns the log of the tests up to a size. It includes the first state from 4 leaves on, and both from 6. */

@@ -210,7 +210,8 @@ export class ArrivingBlobs {
 
   /**
    * Fetches the rest of a blob of which some parts have arrived, and stores it. If that fails, the caller asks for the blob as a
-   * whole, which needs no true list of chunks, and resumes where a transfer broke off. Each source may fail here once.
+   * whole, which needs no true list of chunks, and resumes where a transfer broke off. A source whose transfer failed is not
+   * asked for parts again.
    */
   async complete(
     source: string,
@@ -220,8 +221,10 @@ export class ArrivingBlobs {
     const known = this.#known.get(digest);
     if (known?.blob.size !== size || !known.isBegun || known.failed.has(source)) return;
     try {
+      // Another call may complete the blob meanwhile.
       for (const part of partsOf(known.blob))
-        onBytes(await this.bring(source, part, { ...patience, base: undefined }));
+        if (!this.#blobs.has(digest))
+          onBytes(await this.bring(source, part, { ...patience, base: undefined }));
     } catch (error) {
       if (isOwnFault(error) || patience.signal?.aborted === true) throw error;
       if (!(error instanceof ServerError)) known.failed.add(source);

@@ -310,7 +310,11 @@ export class BlobFetcher {
       await twoAtOnce(large, async ([digest, size]) => {
         const blob = { digest, size, base: bases.get(digest) };
         const onBytes = (bytes: number): void => this.#onBytes(source, bytes);
-        await this.arriving.complete(source, blob, { ...patience, onBytes });
+        await this.arriving.complete(source, blob, {
+          signal: this.#stop.signal,
+          ...patience,
+          onBytes,
+        });
         await this.#large.fetch(source, blob, patience);
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });

@@ -129,6 +129,7 @@ export function filePathOf(path: string): readonly string[] | undefined {
   } catch {
     return undefined;
   }
+  // The name of the tree counts for the limits here. To change that would change which evidence is valid.
   const names = parsePath(decoded);
   return names.ok && names.value.length > 1 ? names.value : undefined;
 }

@@ -78,9 +78,9 @@ function consensusWithin(max: number): Shape<NamedConsensus> {
   };
 }
 
-/** Reads an algorithm that an administrator proposes. */
+/** Reads an algorithm in a message or a configuration. */
 export const consensusShape: Shape<NamedConsensus> = consensusWithin(parametersMax);
-/** Reads {@link consensusValue}. JSON can grow when it is written again: `1e20,` becomes 22 characters. */
+/** Reads a proposed one in the state. JSON can grow when it is written again: `1e20,` becomes 22 characters. */
 export const storedConsensusShape: Shape<NamedConsensus> = consensusWithin(5 * parametersMax);
 
 function parsed(json: string, what: string): unknown {
@@ -108,7 +108,7 @@ export const configurationShape: Shape<EpochConfiguration> = (value, what) => {
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     faults: faultsShape(faults, `${what}.faults`),
-    consensus: storedConsensusShape(consensus, `${what}.consensus`),
+    consensus: consensusShape(consensus, `${what}.consensus`),
     members: list(memberShape, limits.committeeWritersMax)(members, `${what}.members`),
     administrators: list(publicKey, limits.grantsMax)(administrators, `${what}.administrators`),
     threshold: natural(limits.grantsMax)(threshold, `${what}.threshold`),
