@@ -170,7 +170,7 @@ export const mutants = [
   },
   {
     file: "core/codec/canonical.js",
-    find: "if (tokenizer.hasOddText && !equalBytes(encode(value), bytes))",
+    find: "if (tokenizer.hasOddText && !equalBytes(encode(value), tokenizer.data))",
     put: "if (false)",
     says: "text that is not UTF-8 is taken",
   },
