@@ -116,7 +116,7 @@ describe("the scan cache", () => {
       executable: false,
     });
     const now = Date.now;
-    Date.now = () => stat.ctimeMs + laterMs;
+    Date.now = () => Math.ceil(stat.ctimeMs) + laterMs;
     await cache.save().finally(() => {
       Date.now = now;
     });
