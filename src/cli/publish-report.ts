@@ -33,15 +33,17 @@ export class UploadView {
   }
 }
 
-/** Prints once for each writer what it saw at the source. */
-export function witnessNotes(): (rows: readonly Witnessed[]) => void {
+/** Prints what each writer saw at the source, once for each state: a liar could change the detail at every poll. */
+export function witnessNotes(
+  print: (line: string) => void = note,
+): (rows: readonly Witnessed[]) => void {
   const told = new Set<string>();
   return (rows) => {
     for (const { writer, state, detail } of rows) {
       const isVerdict = state === "seen" || state === "refused" || state === "not-asked";
-      const line = `${writer}: ${state}${detail === "" ? "" : `: ${detail}`}`;
-      if (isVerdict && !told.has(line)) note(line);
-      told.add(line);
+      const verdict = `${writer}: ${state}`;
+      if (isVerdict && !told.has(verdict)) print(detail === "" ? verdict : `${verdict}: ${detail}`);
+      told.add(verdict);
     }
   };
 }
