@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { cases, testClient } from "../../testing/clients/index.ts";
 import { main } from "../support/cli.ts";
 import { isLong } from "../support/scope.ts";
-import { needPythonPackage } from "../support/tools.ts";
+import { needPythonPackage, runTool } from "../support/tools.ts";
 
 const python = fileURLToPath(new URL("../../../docs/spec/client.py", import.meta.url));
 const programOf = (name: string): string =>
@@ -115,4 +115,21 @@ describe("a client that leaves out a check", () => {
       });
       assert.ok(found?.fault !== undefined, `${noticed}: nobody noticed it`);
     });
+});
+
+test("client.py refuses a key or an R of small order, whatever its library says", async () => {
+  needPythonPackage("cryptography");
+  const script = `
+import runpy, sys
+from unittest.mock import Mock
+signed = runpy.run_path(sys.argv[1])["signed"]
+signed.__globals__["Ed25519PublicKey"] = Mock()
+base = bytes.fromhex("58" + "66" * 31)
+eight = "c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a"
+small = ["01" + "00" * 31, "ec" + "ff" * 31, "ed" + "ff" * 30 + "7f", eight]
+pairs = [(base, base)] + [pair for one in map(bytes.fromhex, small) for pair in [(one, base), (base, one)]]
+print("".join(str(int(signed(key, b"", r + bytes(32)))) for key, r in pairs))
+`;
+  const { stdout } = await runTool("python3", ["-c", script, python]);
+  assert.equal(stdout.trim(), "100000000");
 });
