@@ -31,8 +31,8 @@ interface ScanOptions {
 
 /**
  * Returns the leaves of a directory by path: files with their digests, and links, which are not followed. Omits
- * sockets, pipes, devices, and names and link targets that are not UTF-8 or begin with U+FEFF, and reports them to `onOmitted`. `onFile`
- * reports progress. Files that `cache` knows are not read again. Throws LocalTreeError.
+ * sockets, pipes, devices, and names and link targets that are not UTF-8 or begin with U+FEFF, and reports them to
+ * `onOmitted`. `onFile` reports progress. Files that `cache` knows are not read again. Throws LocalTreeError.
  */
 export async function scanDirectory(
   directory: string,

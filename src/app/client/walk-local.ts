@@ -13,7 +13,7 @@ export interface Walked {
   readonly unreadable: string[];
 }
 
-/** The file system is asked synchronously, which costs less than the thread pool. After so many milliseconds the event loop gets a turn. */
+/** A scan uses synchronous calls, which cost less than the thread pool. It yields after so many milliseconds. */
 export const stretchMs = 100;
 
 /** Walks a directory without following links. Throws system errors as converted by {@link localFault}. */
@@ -45,7 +45,7 @@ function directoriesIn(walked: Walked, prefix: string, entry: Entry): readonly s
   return [];
 }
 
-/** Reads names as bytes only if some may not be UTF-8. Decoding such a name yields that of no existing file. */
+/** Reads names as bytes only if some may not be UTF-8. Once decoded, such a name would not match its file. */
 function entriesOf(directory: string): readonly Entry[] {
   try {
     const entries = readdirSync(directory, { withFileTypes: true });

@@ -209,9 +209,8 @@ export class ArrivingBlobs {
   }
 
   /**
-   * Fetches the rest of a blob of which some parts have arrived, and stores it. If that fails, the caller asks for the blob as a
-   * whole, which needs no true list of chunks, and resumes where a transfer broke off. A source whose transfer failed is not
-   * asked for parts again.
+   * Fetches the rest of a blob of which some parts have arrived, and stores it. If that fails, the caller asks for the
+   * whole blob: that needs no list of chunks, and can be resumed. A source whose transfer failed is not asked again here.
    */
   async complete(
     source: string,

@@ -23,7 +23,7 @@ export class Turns {
     this.#sources = sources;
   }
 
-  /** Orders sources: those that were never left come first, and the one that was left last comes last. */
+  /** Orders sources by when their turn last ended early. Those whose turn never did come first. */
   order(sources: readonly string[]): readonly string[] {
     const lastOf = (source: string): number => this.#lastMs.get(source) ?? 0;
     return sources.toSorted((a, b) => lastOf(a) - lastOf(b));
