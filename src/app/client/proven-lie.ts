@@ -14,8 +14,8 @@ import {
   type PublicKey,
 } from "../../core/base/index.ts";
 import {
-  DirectoryStore,
   decodeStateBody,
+  directoriesIn,
   lookup,
   MissingNodeError,
   nodeDigest,
@@ -54,10 +54,7 @@ async function nodesTo(
   path: readonly string[],
 ): Promise<readonly Uint8Array[]> {
   const nodes = new Map<Digest, Uint8Array>();
-  const store = new DirectoryStore(
-    (root) => nodes.get(root),
-    () => undefined,
-  );
+  const store = directoriesIn((root) => nodes.get(root));
   for (;;) {
     const missing = missingNode(() => lookup(store, trees, path));
     if (missing === undefined) return [...nodes.values()];

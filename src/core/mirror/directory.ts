@@ -1,115 +1,29 @@
+import { assert, compareText, type Digest, fromHex, runToEnd, type Steps } from "../base/index.ts";
+import { encode, type Value } from "../codec/index.ts";
+import { sha256Text } from "../crypto/index.ts";
 import {
-  assert,
-  compareText,
-  type Digest,
-  defined,
-  fromHex,
-  limits,
-  type Result,
-  runToEnd,
-  type Steps,
-} from "../base/index.ts";
-import {
-  decodeWithMarks,
-  digest,
-  encode,
-  fields,
-  list,
-  natural,
-  optional,
-  readValue,
-  require,
-  type Shape,
-  type Value,
-} from "../codec/index.ts";
-import { sha256Text, taggedDigest } from "../crypto/index.ts";
-import { type Entry, entryShape, entryValue, type NamedEntry } from "./entry.ts";
+  bucketEntriesMax,
+  type Child,
+  type Directories,
+  type DirectoryNode,
+  entryNamed,
+  load,
+  type NodeSource,
+  nibble,
+  nodeBytesMax,
+  nodeDigest,
+} from "./directory-node.ts";
+import { type Entry, entryValue, type NamedEntry } from "./entry.ts";
 
-/**
- * A directory is a Merkle trie over SHA-256(name) with sixteen children per node. A subtree of at most `nodeEntriesMax`
- * entries is one bucket, a larger one an inner node. The set of entries alone determines the shape, so equal
- * directories have equal digests. An update writes O(log n) nodes, and a proof for one of a million entries takes a few
- * small nodes.
- */
-const bucketEntriesMax = limits.nodeEntriesMax;
 const depthMax = 64;
-/** The longest node, in bytes: a full one in which every entry is a link with the longest name and target. */
-export const nodeBytesMax: number =
-  limits.nodeEntriesMax * (limits.nameBytesMax + limits.symlinkBytesMax + 64) + 64;
 /** Work of reading or writing a node, in the unit of {@link Steps}. */
 const nodeWork = 3;
 const namesPerStep = 256;
 /** Decoded nodes that {@link DirectoryStore.remembering} keeps: those of a directory with some thousand entries. */
 const rememberedMax = 512;
 
-interface Child {
-  readonly root: Digest;
-  readonly count: number;
-}
-/** A node of a directory's trie: sixteen children, or a bucket of entries. */
-export type DirectoryNode =
-  | { readonly kind: "bucket"; readonly entries: readonly NamedEntry[] }
-  | { readonly kind: "inner"; readonly children: readonly (Child | null)[] };
-
-/** Returns the bytes of a node by its digest. They were verified, or this host wrote them. */
-export type NodeReader = (root: Digest) => Uint8Array | undefined;
-/** The same for callers that keep decoded nodes. */
-export type NodeSource = (root: Digest) => Uint8Array | DirectoryNode | undefined;
 /** Stores a node that an update made. */
 export type NodeWriter = (root: Digest, node: Uint8Array) => void;
-
-const childShape: Shape<Child> = (value, what) => {
-  const [root, count] = fields(2)(value, what);
-  return { root: digest(root, `${what}.root`), count: natural()(count, `${what}.count`) };
-};
-
-const nodeShape: Shape<DirectoryNode> = (value, what) => {
-  const [kind, items] = fields(2)(value, what);
-  if (kind === 0) {
-    const entries = list(entryShape, bucketEntriesMax)(items, what);
-    const sorted = entries.every(
-      (entry, i) => i === 0 || compareText(entries[i - 1]?.name ?? "", entry.name) < 0,
-    );
-    require(entries.length > 0 && sorted, `${what} holds entries in name order`);
-    return { kind: "bucket", entries };
-  }
-  const children = list(optional(childShape), 16)(items, what);
-  require(kind === 1 && children.length === 16, `${what} is an inner node`);
-  return { kind: "inner", children };
-};
-
-/** Digest of a node's bytes, by which its parent names it. */
-export function nodeDigest(node: Uint8Array): Digest {
-  return taggedDigest("node", node);
-}
-
-/** Decodes node bytes of any origin. Faults: MALFORMED_*. */
-export function readNode(bytes: Uint8Array): Result<DirectoryNode> {
-  const decoded = decodeWithMarks(bytes);
-  return decoded.ok ? readValue(decoded.value, nodeShape, "node") : decoded;
-}
-
-/** A node is missing or unreadable. The store of a host is damaged then; a client has yet to fetch the node. */
-export class MissingNodeError extends Error {
-  override readonly name = "MissingNodeError";
-  readonly root: Digest;
-  constructor(root: Digest) {
-    super(`directory node ${root} is missing or unreadable`);
-    this.root = root;
-  }
-}
-
-function load(root: Digest, source: NodeSource): DirectoryNode {
-  const found = source(root);
-  if (found !== undefined && "kind" in found) return found;
-  const node = found === undefined ? undefined : readNode(found);
-  if (node?.ok !== true) throw new MissingNodeError(root);
-  return node.value;
-}
-
-function nibble(hash: Digest, depth: number): number {
-  return Number.parseInt(defined(hash[depth], "a nibble of the hash"), 16);
-}
 
 interface Named {
   readonly name: string;
@@ -125,7 +39,7 @@ interface Edit extends Named {
 type Kept = NamedEntry & Partial<Named>;
 
 /** Reads and edits directories, on top of any store of nodes. */
-export class DirectoryStore {
+export class DirectoryStore implements Directories {
   readonly #read: NodeSource;
   readonly #write: NodeWriter;
 
@@ -146,16 +60,8 @@ export class DirectoryStore {
     return new DirectoryStore(read, this.#write);
   }
 
-  /** The entry with this name, or `undefined`. Throws {@link MissingNodeError}. */
   get(root: Digest | undefined, name: string): Entry | undefined {
-    const hash = sha256Text(name);
-    let at = root;
-    for (let depth = 0; at !== undefined; depth++) {
-      const node = load(at, this.#read);
-      if (node.kind === "bucket") return node.entries.find((entry) => entry.name === name)?.entry;
-      at = node.children[nibble(hash, depth)]?.root;
-    }
-    return undefined;
+    return entryNamed(this.#read, root, name);
   }
 
   /** The entries with these names, as far as they exist. One walk finds them all and reads each node once. */

@@ -13,7 +13,8 @@ import { type AboutHost, onEvidence, onOpinion, onOrigin, onPardon } from "./abo
 import { Administration } from "./administration.ts";
 import { type Appended, onAppend, readAppend } from "./append.ts";
 import type { ChangeList } from "./changes.ts";
-import { DirectoryStore, type NodeReader } from "./directory.ts";
+import { DirectoryStore } from "./directory.ts";
+import type { NodeReader } from "./directory-node.ts";
 import { isReleased } from "./embargo-terms.ts";
 import { Embargoes, isEditAllowed, type Released } from "./embargoes.ts";
 import type { EncodedChanges } from "./encoded-changes.ts";

@@ -22,15 +22,16 @@ export {
   encodeChanges,
   encodingChanges,
 } from "./changes.ts";
+export { DirectoryStore } from "./directory.ts";
 export {
   type DirectoryNode,
-  DirectoryStore,
+  directoriesIn,
   MissingNodeError,
   type NodeReader,
   nodeBytesMax,
   nodeDigest,
   readNode,
-} from "./directory.ts";
+} from "./directory-node.ts";
 export { decodeSeal, type Embargo, type Seal } from "./embargo-state.ts";
 export {
   contentKeyOf,

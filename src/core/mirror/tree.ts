@@ -9,6 +9,7 @@ import {
 } from "../base/index.ts";
 import type { Change } from "./changes.ts";
 import type { DirectoryStore } from "./directory.ts";
+import type { Directories } from "./directory-node.ts";
 import { type Entry, fingerprint, type Leaf, sameLeaf } from "./entry.ts";
 
 /** How far the directories of a tree lead along a path. */
@@ -21,7 +22,7 @@ export interface Descent {
 
 /** Follows a path to its end, or to the first name on it that is no directory. Reads each directory once. */
 export function descend(
-  store: DirectoryStore,
+  store: Directories,
   root: Digest | undefined,
   names: readonly string[],
 ): Descent {
@@ -38,7 +39,7 @@ export function descend(
 
 /** The entry at a path of a tree, or `undefined`. The empty path is the tree's root directory. */
 export function lookup(
-  store: DirectoryStore,
+  store: Directories,
   root: Digest | undefined,
   names: readonly string[],
 ): Entry | undefined {

@@ -12,9 +12,9 @@ import {
 import type { Network } from "../committee/index.ts";
 import { type Checkpoint, leafHash, type Verifier, verifyInclusion } from "../crypto/index.ts";
 import {
-  DirectoryStore,
   decodeLeaf,
   decodeStateBody,
+  directoriesIn,
   type Entry,
   lookup,
   MissingNodeError,
@@ -119,10 +119,7 @@ export function entryIn(
   path: readonly string[],
 ): Result<Entry | undefined> {
   const known = new Map(nodes.map((node) => [nodeDigest(node), node]));
-  const store = new DirectoryStore(
-    (root) => known.get(root),
-    () => undefined,
-  );
+  const store = directoriesIn((root) => known.get(root));
   try {
     return ok(lookup(store, trees, path));
   } catch (error) {
@@ -143,7 +140,7 @@ export function nodesOnTheWay(
     if (node !== undefined) nodes.set(root, node);
     return node;
   };
-  lookup(new DirectoryStore(recorded, () => undefined), trees, path);
+  lookup(directoriesIn(recorded), trees, path);
   assert(nodes.size > 0 || trees === undefined || path.length === 0, "the way starts at the root");
   return [...nodes.values()];
 }
