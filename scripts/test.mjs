@@ -27,7 +27,7 @@ const totals = { pass: 0, fail: 0 };
 const missing = new Set();
 /** What failed, for the closing lines: the output of a long run may be cut. */
 const failures = [];
-/** Files that failed beside others, and passed alone. */
+/** What failed beside others, and passed alone. */
 const shaky = [];
 
 /** Runs commands in parallel, and prints the output of each in order. */
@@ -253,7 +253,7 @@ async function suiteTo(say, [title, files, options = {}]) {
   totals.pass += again.fail === 0 ? fail : 0;
   totals.fail += again.fail;
   failures.push(...again.failures);
-  if (again.fail === 0) shaky.push(...failed);
+  if (again.fail === 0) shaky.push(...first.failures);
 }
 
 /** Files that `npm test` leaves out: they are slow for what they find, or need tools that few people have. */
@@ -311,11 +311,12 @@ if (isQuick || what === "long")
       command: bin("knip"),
       args: ["--production", "--include", "files,exports"],
     },
+    { title: "the size of smalti/client (size-limit)", command: bin("size-limit"), args: [] },
   );
 if (!isQuick)
   await steps(
     {
-      title: "the package as others see it (publint, are-the-types-wrong, size-limit)",
+      title: "the package as others see it (publint, are-the-types-wrong)",
       command: "npm",
       args: ["run", "--silent", "package"],
     },
@@ -405,8 +406,11 @@ if (what === "quick")
         : `\nNot tested, since it is not installed: ${[...missing].sort().join(", ")}.`
     }`,
   );
-if (shaky.length > 0) console.log(`\nFailed beside others, passed alone: ${shaky.join(", ")}`);
-for (const { file, name, reason } of failures)
-  console.log(`\nFailed: ${file === undefined ? "" : `${file}: `}${name}\n${reason}`);
+for (const [how, all] of [
+  ["Failed beside others, passed alone", shaky],
+  ["Failed", failures],
+])
+  for (const { file, name, reason } of all)
+    console.log(`\n${how}: ${file === undefined ? "" : `${file}: `}${name}\n${reason}`);
 console.log(`\n${totals.pass} passed, ${totals.fail} failed`);
 process.exit(totals.fail === 0 ? 0 : 1);
