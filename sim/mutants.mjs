@@ -1802,6 +1802,12 @@ export const mutants = [
     says: "a proposed rule grows until the state cannot be read",
   },
   {
+    file: "core/committee/configuration.js",
+    find: "length <= parametersMax",
+    put: "length <= 5 * parametersMax",
+    says: "an approved rule grows until the next epoch cannot be read",
+  },
+  {
     file: "core/accountability/verdict.js",
     find: "decode(node).ok",
     put: "true",

@@ -83,6 +83,19 @@ export const consensusShape: Shape<NamedConsensus> = consensusWithin(parametersM
 /** Reads a proposed one in the state. JSON can grow when it is written again: `1e20,` becomes 22 characters. */
 export const storedConsensusShape: Shape<NamedConsensus> = consensusWithin(5 * parametersMax);
 
+/**
+ * The configuration in a form that can be read back. A group that tolerates no fault runs with defaults if its algorithm
+ * refuses the approved parameters. If those have grown too long as well, the configuration names the defaults.
+ */
+export function readable(
+  configuration: EpochConfiguration,
+  { parameters }: Configured,
+): EpochConfiguration {
+  const { consensus } = configuration;
+  if (JSON.stringify(consensus.parameters).length <= parametersMax) return configuration;
+  return { ...configuration, consensus: { ...consensus, parameters } };
+}
+
 function parsed(json: string, what: string): unknown {
   let value: unknown;
   try {

@@ -13,7 +13,12 @@ import {
 import type { Algorithm } from "../consensus/index.ts";
 import { isSoundKey } from "../crypto/index.ts";
 import { type CommitteeChange, isAtOnce } from "./changes.ts";
-import { checkedConfiguration, type EpochConfiguration, resized } from "./configuration.ts";
+import {
+  checkedConfiguration,
+  type EpochConfiguration,
+  readable,
+  resized,
+} from "./configuration.ts";
 import type { Member } from "./member.ts";
 
 /** A change that enough administrators signed. It takes effect at the end of the epoch. */
@@ -230,7 +235,9 @@ function epochWith(
   const checked = checkedConfiguration(configuration, algorithms);
   if (checked.ok && faults.f === 0 && faults.c > now.faults.c && !isLater)
     return fail("RULE_BUDGET", "add a fourth writer instead: then one may lie or crash");
-  return checked.ok ? ok({ configuration, waiting, kept, impossible: new Map() }) : checked;
+  if (!checked.ok) return checked;
+  const next = readable(configuration, checked.value);
+  return ok({ configuration: next, waiting, kept, impossible: new Map() });
 }
 
 /** Returns the fault budget of a committee. Three writers, who bear no liar, bear a crash if the algorithm permits it. */
