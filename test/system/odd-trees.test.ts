@@ -101,6 +101,10 @@ describe("unusual trees and requests", () => {
     assert.equal(await net.must("cat", `marked/${path}`), "1");
     for (const base of [...servers, light.url])
       assert.equal((await fetchRaw(base, `/marked/${encodeURI(path)}`)).body.toString(), "1");
+    await assert.rejects(
+      net.must("evidence", "collect", `${net.host("r0").http}/marked/d/y`),
+      /a directory on the way has a name that begins with a byte order mark/,
+    );
     await net.must("audit", net.host("r0").http, "--full");
   });
 

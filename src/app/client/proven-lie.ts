@@ -106,6 +106,13 @@ export async function checkReceipt(
   const evidence = encodeEvidence(trust.network, { kind: "wrong-answer", receipt, proof });
   const verdict = judge(evidence, { network: trust.network, verifier: trust.verifier });
   if (verdict.ok) return { kind: "wrong", evidence, detail: verdict.value.detail };
+  // The proof was complete above, but judges leave out the nodes that earlier releases cannot read.
+  if (verdict.error.code === "INCOMPLETE_PROOF")
+    return {
+      kind: "unknown",
+      detail:
+        "a receipt proves nothing here: a directory on the way has a name that begins with a byte order mark; its publisher can remove that with smalti publish --delete",
+    };
   // Any other fault says that the receipt itself is malformed, and nothing about the answer.
   return verdict.error.code === "NOT_PROVEN"
     ? { kind: "right" }
