@@ -177,6 +177,22 @@ test("a listing is complete although one server lacks half of the names", async 
   assert.deepEqual(listed, names);
 });
 
+test("a listing takes every beginning of a name, and is empty for other prefixes", async () => {
+  const net = new RegisterServers();
+  const name = "a/".padEnd(limits.registerNameBytesMax, "b");
+  const proposal = net.propose("alice", name, 1, "v");
+  const record = net.record(proposal, net.consents(proposal, all));
+  for (const author of all) net.ask(author, { kind: "write", record });
+  const listed = async (prefix: string): Promise<readonly string[]> => {
+    const names: string[] = [];
+    for await (const one of clientOf(net, () => undefined).list(prefix)) names.push(one.name);
+    return names;
+  };
+  for (const prefix of ["", "a", "a/", name]) assert.deepEqual(await listed(prefix), [name]);
+  for (const prefix of [`${name}b`, "\uFEFFa", "a\0", "/"])
+    assert.deepEqual(await listed(prefix), []);
+});
+
 test("after a storage error, a host acknowledges no write any more", async () => {
   const net = new RegisterServers();
   const hosts = new RegisterHosts(net);

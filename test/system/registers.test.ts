@@ -116,6 +116,18 @@ describe("registers on real writers", () => {
     assert.match((await net.run("ref", "get", "one", "none")).stderr, /none has no value/);
   });
 
+  test("any host lists names, and blames no writer for an odd prefix", async () => {
+    await net.must("ref", "set", "listed", "1", ...key);
+    const listed = async (query: string): Promise<unknown> => {
+      const answer = await fetch(`${net.host("r0").http}/.smalti/registers.json?${query}`);
+      const { registers } = (await answer.json()) as { registers?: { name: string }[] };
+      return registers?.map(({ name }) => name) ?? answer.status;
+    };
+    assert.deepEqual(await listed("prefix=lis"), ["listed"]);
+    assert.deepEqual(await listed(`prefix=${"l".repeat(201)}`), []);
+    assert.equal(await listed("prefix=l&prefix=m"), 400);
+  });
+
   test("/@stable serves the height that the register of this name holds", async () => {
     const at = `${net.host("r0").http}/@stable/demo/a.txt`;
     const served = async (): Promise<string> => (await fetch(at)).text();

@@ -41,7 +41,8 @@ export function registerRoutes(server: FastifyInstance, now: () => OwnRegisters)
       }
     });
   server.get("/.smalti/registers.json", (request, reply) => {
-    const { prefix = "" } = request.query as { prefix?: string };
+    const { prefix = "" } = request.query as { prefix?: unknown };
+    if (typeof prefix !== "string") return refuseCode(reply, "BAD_REQUEST", "give one prefix only");
     return lists.run(() => told(reply, async () => ({ registers: await now().list(prefix) })));
   });
   server.get("/.smalti/register/*", async (request, reply) => {

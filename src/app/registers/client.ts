@@ -1,4 +1,10 @@
-import { CodedError, compareText, type Digest, limits } from "../../core/base/index.ts";
+import {
+  CodedError,
+  compareText,
+  type Digest,
+  isRegisterPrefix,
+  limits,
+} from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { Signer, Verifier } from "../../core/crypto/index.ts";
 import {
@@ -240,6 +246,7 @@ export class RegisterClient {
     prefix = "",
     { namesMax = Number.POSITIVE_INFINITY } = {},
   ): AsyncGenerator<RegisterRecord> {
+    if (!isRegisterPrefix(prefix)) return;
     /** Servers that showed records which nobody wrote. Their answers no longer count: they could go on for ever. */
     const liars = new Set<number>();
     for (let after = "", seen = 0; seen < namesMax; ) {

@@ -32,7 +32,7 @@ export type { LinkName } from "./link.ts";
 export { MonotonicClock } from "./monotonic-clock.ts";
 export { KindedMap, Overlay } from "./overlay.ts";
 export { Prng } from "./prng.ts";
-export { isRegisterName } from "./register-name.ts";
+export { isRegisterName, isRegisterPrefix } from "./register-name.ts";
 export { type Fault, fail, ok, type Result } from "./result.ts";
 export { jsonPart, savedText } from "./saved-text.ts";
 export { type Step, StepBuilder } from "./step.ts";
