@@ -15,7 +15,7 @@ import { exitCodeOf, exitCodes, note, say, sayJson, sayTable } from "./output.ts
 import { natural } from "./reading.ts";
 import { statusCommand } from "./status-command.ts";
 import { warnIfWeak } from "./weak-committee.ts";
-import { refuseUnreachable, ruleOf } from "./write-genesis.ts";
+import { refuseUnreachable, ruleOf, warnOfUnreadable } from "./write-genesis.ts";
 
 function writersFlag(text: string): number {
   const count = natural(text);
@@ -158,6 +158,7 @@ function configCommands(program: Command): void {
     const network = await loadGenesis(home.genesisFile);
     for (const { name, http, address } of network.genesis.writers)
       refuseUnreachable(name, http, address);
+    warnOfUnreadable(network.genesis);
     const { publicKey } = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
     if (checked.role === "writer" || checked.blobs.s3 !== undefined) {
       const { blobsOf, checkFirstRole, checkRoleKeys } = await import("../app/node/index.ts");

@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import * as v from "valibot";
 import type { EpochReport } from "../app/gateway/index.ts";
-import { ConfigError, consensusOf } from "../app/genesis/index.ts";
+import { algorithms, ConfigError, consensusOf } from "../app/genesis/index.ts";
 import { type EpochConfiguration, labelNames, lineageOf } from "../core/committee/index.ts";
-import { type FaultBudget, quorumOf } from "../core/consensus/index.ts";
+import { type FaultBudget, faultsTolerated, quorumOf } from "../core/consensus/index.ts";
 import { commitRule, dag, dagParametersOf, mayStall } from "../core/dag/index.ts";
 import { byId } from "./by-id.ts";
 import {
@@ -285,11 +285,25 @@ async function changeRule(options: RuleOptions): Promise<void> {
     options.parameters === undefined
       ? usual.consensus.parameters
       : v.parse(v.pipe(v.string(), v.parseJson()), options.parameters);
+  if (options.parameters !== undefined) refuseIgnored({ n, f, c, k }, { algorithm, parameters });
   if (algorithm === dag.name) refuseStalling({ n, f, c, k }, parameters);
   return decideChange(
     { kind: "rule", faults: { n, f, c, k }, consensus: { algorithm, parameters } },
     options,
   );
+}
+
+/** Throws USAGE for unknown parameters. A committee that tolerates no fault would accept them, and run with defaults. */
+function refuseIgnored(
+  budget: FaultBudget,
+  { algorithm, parameters }: EpochConfiguration["consensus"],
+): void {
+  if (budget.f + budget.c + budget.k > 0 || faultsTolerated(budget.n) > 0) return;
+  const configured = algorithms
+    .find(({ name }) => name === algorithm)
+    ?.configure(parameters, budget);
+  if (configured?.ok === false && configured.error.code === "GENESIS_CONSENSUS")
+    throw new ConfigError("USAGE", `--parameters: ${configured.error.detail}`);
 }
 
 /** Throws USAGE for a rule that is safe, but that writers which are down could stop. */

@@ -5,7 +5,7 @@ import { isAnyAddress, loadGenesis, splitEndpoint } from "../app/config/index.ts
 import { ConfigError, consensusOf, parseWriterEntry } from "../app/genesis/index.ts";
 import { checkedGenesis } from "../app/setup/index.ts";
 import { jsonPart, limits } from "../core/base/index.ts";
-import type { Member } from "../core/committee/index.ts";
+import type { Genesis, Member } from "../core/committee/index.ts";
 import type { RuleName } from "../core/dag/index.ts";
 import { readSaved } from "../io/files/index.ts";
 import { lengthFlag } from "./context.ts";
@@ -118,6 +118,21 @@ export function refuseUnreachable(name: string, http: string, address: string): 
     "GENESIS_ADDRESS",
     `others cannot reach the writer ${name} at ${JSON.stringify(http)} and ${address}; put addresses that they can reach into its entry (smalti init --external, --net-external)`,
   );
+}
+
+/**
+ * Warns of publishers that hosts could not read back from their state. It is no error: a later grant replaces such an
+ * entry, and the genesis of a network that runs cannot be changed.
+ */
+export function warnOfUnreadable({ publishers }: Genesis): void {
+  for (const { key, name, trees, perHour = 0 } of publishers)
+    if (
+      [name, ...trees].some((text) => text.startsWith("\uFEFF")) ||
+      !Number.isSafeInteger(perHour)
+    )
+      note(
+        `hosts cannot restart while the publisher ${key} is as in the genesis: its name or a pattern begins with a byte order mark, or its perHour is too large; correct the genesis before the first start, or else run smalti publisher grant for this key before any restart`,
+      );
 }
 
 /** Parses the name of a commit rule. Throws USAGE. */

@@ -22,16 +22,6 @@ test("an inconsistent genesis is refused with the code of the reason", () => {
   assert.equal(codeOf({ name: "" }), "GENESIS_KEYS");
 });
 
-test("a genesis has no publisher that hosts could not read back from their state", () => {
-  const key = genesis.writers[0]?.nodeKey;
-  assert.ok(key !== undefined);
-  const withOne = (odd: object): string =>
-    codeOf({ publishers: [{ key, name: "p", trees: ["*"], ...odd }] });
-  assert.equal(withOne({ name: "p\uFEFF", perHour: Number.MAX_SAFE_INTEGER }), "a network");
-  for (const odd of [{ name: "\uFEFFp" }, { trees: ["a", "\uFEFFb"] }, { perHour: 2 ** 53 }])
-    assert.equal(withOne(odd), "GENESIS_KEYS", JSON.stringify(odd));
-});
-
 test("the algorithm that a genesis names checks its own parameters", () => {
   const unknown = codeOf({ consensus: { algorithm: "guessing", parameters: {} } });
   assert.equal(unknown, "GENESIS_CONSENSUS");

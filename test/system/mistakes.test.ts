@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
-import { copyFile, readFile, rm, writeFile } from "node:fs/promises";
+import { copyFile, cp, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
@@ -160,6 +160,40 @@ describe("common mistakes, and their error messages", () => {
     await copyFile(net.testnet.genesisFile, join(home, "config", "genesis.json"));
     await refused(["config", "validate", "--home", home], 2, /names no writer with this node key/);
     await rm(home, { recursive: true });
+  });
+
+  test("validation warns of a publisher that hosts could not read back, and accepts the genesis", async () => {
+    const home = at("odd-publisher");
+    await cp(join(net.host("r0").host.home, "config"), join(home, "config"), { recursive: true });
+    const genesis = JSON.parse(await readFile(net.testnet.genesisFile, "utf8"));
+    const isWarnedOf = async (odd: object): Promise<boolean> => {
+      const publishers = [{ ...genesis.publishers[0], ...odd }];
+      await writeFile(
+        join(home, "config", "genesis.json"),
+        JSON.stringify({ ...genesis, publishers }),
+      );
+      const { code, stderr } = await net.run("config", "validate", "--home", home);
+      assert.equal(code, 0, stderr);
+      return /hosts cannot restart/.test(stderr);
+    };
+    assert.ok(!(await isWarnedOf({ name: "p\uFEFF", perHour: Number.MAX_SAFE_INTEGER })));
+    for (const odd of [{ name: "\uFEFFp" }, { trees: ["a", "\uFEFFb"] }, { perHour: 2 ** 53 }])
+      assert.ok(await isWarnedOf(odd), JSON.stringify(odd));
+    await rm(home, { recursive: true });
+  });
+
+  test("a rule is refused if a small committee would ignore its parameters", async () => {
+    const rule = ["epoch", "rule", "--writers", "1", "--faults", "0"];
+    const by = ["--sign-with", net.testnet.administratorKey];
+    for (const name of ["dag", "pbft"])
+      await refused(
+        [...rule, "--consensus", name, ...by, "--parameters", '{"rul":"two"}'],
+        2,
+        /--parameters: /,
+      );
+    const known = '{"rule":"three","leadersPerRound":1}';
+    const { id } = JSON.parse(await net.must(...rule, ...by, "--parameters", known, "-o", "json"));
+    await net.must("member", "withdraw", id, ...by);
   });
 
   test("a slash before a tree does not count", async () => {

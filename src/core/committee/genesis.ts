@@ -262,10 +262,6 @@ function genesisFault({ publishers, name }: Genesis): string | undefined {
   );
   // The replicated state holds them: one that its decoder refuses would stop every host at its next start.
   if (isLong) return "a publisher's name, its trees or a pattern of them are too long";
-  if (publishers.some((one) => [one.name, ...one.trees].some((text) => text.startsWith("\uFEFF"))))
-    return "a publisher's name or a pattern of its trees begins with a byte order mark (U+FEFF); remove it";
-  if (!publishers.every(({ perHour = 0 }) => Number.isSafeInteger(perHour)))
-    return `a publisher's perHour is at most ${Number.MAX_SAFE_INTEGER}`;
   return name.length > 0 && name.length <= 64
     ? undefined
     : "the network's name has 1…64 characters";
