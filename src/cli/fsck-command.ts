@@ -42,7 +42,7 @@ async function run(options: FsckFlags): Promise<void> {
   const left = report.problems.filter(({ isRepaired }) => !isRepaired);
   if (left.length === 0) return;
   const what = left.some(({ kind }) => kind !== "file")
-    ? "the state is damaged: remove data/state and start the host, which rebuilds it from data/log"
+    ? "the state is damaged: move data/state away and start the host, which rebuilds it; once an epoch has ended, a writer needs the other writers for that (see docs/operating/README.md)"
     : options.repair === true
       ? "no neighbour could repair them: name others with --from"
       : "repair them with --repair, or start the host, which fetches content when clients ask for it";

@@ -103,7 +103,7 @@ describe("unusual trees and requests", () => {
       assert.equal((await fetchRaw(base, `/marked/${encodeURI(path)}`)).body.toString(), "1");
     await assert.rejects(
       net.must("evidence", "collect", `${net.host("r0").http}/marked/d/y`),
-      /a directory on the way has a name that begins with a byte order mark/,
+      /a directory on the way contains a name that begins with a byte order mark/,
     );
     await net.must("audit", net.host("r0").http, "--full");
   });

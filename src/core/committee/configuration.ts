@@ -84,8 +84,8 @@ export const consensusShape: Shape<NamedConsensus> = consensusWithin(parametersM
 export const storedConsensusShape: Shape<NamedConsensus> = consensusWithin(5 * parametersMax);
 
 /**
- * The configuration in a form that can be read back. A group that tolerates no fault runs with defaults if its algorithm
- * refuses the approved parameters. If those have grown too long as well, the configuration names the defaults.
+ * The configuration in a form that can be read back. Up to three writers that tolerate no fault run with defaults if
+ * their algorithm refuses the approved parameters. If those have grown too long, the configuration names the defaults.
  */
 export function readable(
   configuration: EpochConfiguration,
