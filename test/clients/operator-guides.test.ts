@@ -195,7 +195,9 @@ function operators(): void {
     await follow(terminal, ["kill $!; wait", damage]);
     const { code, said } = await terminal.type(start);
     assert.ok(code !== 0 && said().toLowerCase().includes(sign.toLowerCase()), said());
-    const [, part = ""] = operating.find(new RegExp(`^\\|.*${sign}.*Remove \`(.+?)\``, "m"));
+    const [, part = ""] = operating.find(
+      new RegExp(`^\\|.*${sign}.*(?:Remove|Move) \`(.+?)\``, "m"),
+    );
     await follow(terminal, [`rm -r ${home}/${part}`, start]);
     await follow(terminal, [`smalti status --wait --home ${home}`]);
   }

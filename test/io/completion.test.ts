@@ -5,7 +5,9 @@ import { Errands, Signal } from "../../src/app/replication/index.ts";
 import { bigEndian } from "../../src/core/base/index.ts";
 import { stateKeys } from "../../src/core/mirror/index.ts";
 
-test("a host that joined by snapshot pauses while no source has a file", async () => {
+test("a host that joined by snapshot pauses while no source has a file", async (t) => {
+  // The pause must not run out, however long this process waits for a processor.
+  t.mock.method(performance, "now", () => 0);
   const errors: string[] = [];
   const log = { error: ({ reason }: { reason: string }) => void errors.push(reason) };
   const news = new Signal();
