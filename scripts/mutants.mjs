@@ -128,7 +128,7 @@ const near = [
     /large-intake|lent-answers|client\/overlap|arriving-blobs/,
     ["large-intake", "arriving-blobs", "content-swarm"],
   ],
-  [/codec\/canonical/, ["directory-reads"]],
+  [/codec\/canonical|mirror\/directory-node/, ["directory-reads"]],
   [/committee\/configuration/, ["stored-membership"]],
   [/hash-pool/, ["hash-pool"]],
   [/publish-desk/, ["publish-desk", "desk-room"]],

@@ -1808,10 +1808,16 @@ export const mutants = [
     says: "an approved rule grows until the next epoch cannot be read",
   },
   {
+    file: "core/mirror/directory-node.js",
+    find: "depth === depthMax",
+    put: "false",
+    says: "a proof with too deep a trie reaches an assertion",
+  },
+  {
     file: "core/accountability/verdict.js",
     find: "decode(node).ok",
     put: "true",
-    says: "evidence convicts that earlier releases ignore",
+    says: "hosts convict on evidence that earlier releases ignore",
   },
   {
     file: "core/codec/canonical.js",

@@ -1,8 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Digest } from "../../src/core/base/index.ts";
+import { type Digest, fromHex } from "../../src/core/base/index.ts";
 import { decode, decodeWithMarks, encode } from "../../src/core/codec/index.ts";
-import { applyChanges, type Change, DirectoryStore } from "../../src/core/mirror/index.ts";
+import {
+  applyChanges,
+  type Change,
+  DirectoryStore,
+  nodeDigest,
+} from "../../src/core/mirror/index.ts";
+import { entryIn } from "../../src/core/proof/index.ts";
 
 test("an update of a directory with a thousand entries reads each node once", () => {
   const nodes = new Map<Digest, Uint8Array>();
@@ -23,6 +29,21 @@ test("an update of a directory with a thousand entries reads each node once", ()
   const before = [...nodes.keys()];
   assert.equal(applyChanges(store, first.root, linksTo("b")).kind, "applied");
   assert.deepEqual(read.toSorted(), before.toSorted());
+});
+
+test("a proof with a trie that is deeper than the hash is refused", () => {
+  const outcomes = [64, 65].map((depth) => {
+    const nodes = [encode([1, Array(16).fill(null)])];
+    let root = nodeDigest(nodes[0] as Uint8Array);
+    while (nodes.length < depth) {
+      const node = encode([1, Array(16).fill([fromHex(root), 1])]);
+      nodes.push(node);
+      root = nodeDigest(node);
+    }
+    const found = entryIn(nodes, root, ["a"]);
+    return found.ok ? "absent" : found.error.code;
+  });
+  assert.deepEqual(outcomes, ["absent", "INCOMPLETE_PROOF"]);
 });
 
 test("text that begins with a byte order mark is read in nodes, and still refused in messages", () => {

@@ -20,6 +20,8 @@ import { type Entry, entryShape, type NamedEntry } from "./entry.ts";
  * small nodes.
  */
 export const bucketEntriesMax: number = limits.nodeEntriesMax;
+/** Most inner nodes above an entry: one for each hex digit of the hash. */
+export const depthMax = 64;
 /** The longest node, in bytes: a full one in which every entry is a link with the longest name and target. */
 export const nodeBytesMax: number =
   limits.nodeEntriesMax * (limits.nameBytesMax + limits.symlinkBytesMax + 64) + 64;
@@ -89,7 +91,7 @@ export function load(root: Digest, source: NodeSource): DirectoryNode {
   return node.value;
 }
 
-/** The child of an inner node at this depth below which a name with this hash lies. */
+/** The index of the child that a name with this hash belongs to, in an inner node at this depth. */
 export function nibble(hash: Digest, depth: number): number {
   return Number.parseInt(defined(hash[depth], "a nibble of the hash"), 16);
 }
@@ -116,6 +118,8 @@ export function entryNamed(
   for (let depth = 0; at !== undefined; depth++) {
     const node = load(at, source);
     if (node.kind === "bucket") return node.entries.find((entry) => entry.name === name)?.entry;
+    // No host writes such a trie, but a proof can hold one that was signed with the keys of an old epoch.
+    if (depth === depthMax) throw new MissingNodeError(at);
     at = node.children[nibble(hash, depth)]?.root;
   }
   return undefined;

@@ -6,6 +6,7 @@ import {
   type Child,
   type Directories,
   type DirectoryNode,
+  depthMax,
   entryNamed,
   load,
   type NodeSource,
@@ -15,7 +16,6 @@ import {
 } from "./directory-node.ts";
 import { type Entry, entryValue, type NamedEntry } from "./entry.ts";
 
-const depthMax = 64;
 /** Work of reading or writing a node, in the unit of {@link Steps}. */
 const nodeWork = 3;
 const namesPerStep = 256;
