@@ -1,9 +1,15 @@
+import { isDeepStrictEqual } from "node:util";
 import type { Command } from "commander";
 import * as v from "valibot";
 import type { EpochReport } from "../app/gateway/index.ts";
 import { algorithms, ConfigError, consensusOf } from "../app/genesis/index.ts";
-import { type EpochConfiguration, labelNames, lineageOf } from "../core/committee/index.ts";
-import { type FaultBudget, faultsTolerated, quorumOf } from "../core/consensus/index.ts";
+import {
+  type EpochConfiguration,
+  isFractionBudget,
+  labelNames,
+  lineageOf,
+} from "../core/committee/index.ts";
+import { type FaultBudget, quorumOf } from "../core/consensus/index.ts";
 import { commitRule, dag, dagParametersOf, mayStall } from "../core/dag/index.ts";
 import { byId } from "./by-id.ts";
 import {
@@ -293,17 +299,24 @@ async function changeRule(options: RuleOptions): Promise<void> {
   );
 }
 
-/** Throws USAGE for unknown parameters. A committee that tolerates no fault would accept them, and run with defaults. */
+/** Throws USAGE for parameters that a small committee would accept, although it would run with its defaults. */
 function refuseIgnored(
   budget: FaultBudget,
-  { algorithm, parameters }: EpochConfiguration["consensus"],
+  { algorithm: name, parameters }: EpochConfiguration["consensus"],
 ): void {
-  if (budget.f + budget.c + budget.k > 0 || faultsTolerated(budget.n) > 0) return;
-  const configured = algorithms
-    .find(({ name }) => name === algorithm)
-    ?.configure(parameters, budget);
-  if (configured?.ok === false && configured.error.code === "GENESIS_CONSENSUS")
-    throw new ConfigError("USAGE", `--parameters: ${configured.error.detail}`);
+  const algorithm = algorithms.find((one) => one.name === name);
+  if (
+    algorithm === undefined ||
+    !isFractionBudget(budget) ||
+    algorithm.configure(parameters, budget).ok
+  )
+    return;
+  const defaults = algorithm.configureFraction(budget);
+  if (!defaults.ok || isDeepStrictEqual(parameters, defaults.value.parameters)) return;
+  throw new ConfigError(
+    "USAGE",
+    `a committee of ${budget.n} that tolerates no fault would ignore --parameters, and use ${JSON.stringify(defaults.value.parameters)}; give those, or omit the option`,
+  );
 }
 
 /** Throws USAGE for a rule that is safe, but that writers which are down could stop. */

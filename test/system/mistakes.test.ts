@@ -185,15 +185,23 @@ describe("common mistakes, and their error messages", () => {
   test("a rule is refused if a small committee would ignore its parameters", async () => {
     const rule = ["epoch", "rule", "--writers", "1", "--faults", "0"];
     const by = ["--sign-with", net.testnet.administratorKey];
-    for (const name of ["dag", "pbft"])
+    for (const [name, parameters] of [
+      ["dag", '{"rul":"two"}'],
+      ["dag", '{"rule":"three","leadersPerRound":2}'],
+      ["pbft", '{"rul":"two"}'],
+    ] as const)
       await refused(
-        [...rule, "--consensus", name, ...by, "--parameters", '{"rul":"two"}'],
+        [...rule, "--consensus", name, ...by, "--parameters", parameters],
         2,
-        /--parameters: /,
+        /would ignore --parameters/,
       );
     const known = '{"rule":"three","leadersPerRound":1}';
     const { id } = JSON.parse(await net.must(...rule, ...by, "--parameters", known, "-o", "json"));
     await net.must("member", "withdraw", id, ...by);
+    // The dag has no rule for two writers but its defaults. The command sends those, and the writer counts the members.
+    const two = ["epoch", "rule", "--writers", "2", "--faults", "0", ...by, "--parameters"];
+    await refused([...two, known], 2, /would ignore --parameters/);
+    await refused([...two, '{"leadersPerRound":2,"rule":"three"}'], 2, /GENESIS_COUNT/);
   });
 
   test("a slash before a tree does not count", async () => {

@@ -80,7 +80,7 @@ function consensusWithin(max: number): Shape<NamedConsensus> {
 
 /** Reads an algorithm in a message or a configuration. */
 export const consensusShape: Shape<NamedConsensus> = consensusWithin(parametersMax);
-/** Reads a proposed one in the state. JSON can grow when it is written again: `1e20,` becomes 22 characters. */
+/** Reads a proposed algorithm in the state. JSON can grow when it is written again: `1e20,` becomes 22 characters. */
 export const storedConsensusShape: Shape<NamedConsensus> = consensusWithin(5 * parametersMax);
 
 /**
@@ -144,6 +144,11 @@ export function configurationDigest(
 assert(limits.epochsMax < 2 ** 32, "plans and opinions can name every epoch");
 assert(limits.committeeWritersMax <= 65_536, "every writer has an index of 16 bits");
 
+/** Whether a committee tolerates no fault, and is too small to tolerate a liar. */
+export function isFractionBudget({ n, f, c, k }: FaultBudget): boolean {
+  return f + c + k === 0 && faultsTolerated(n) === 0;
+}
+
 /** Checks a configuration and returns its algorithm, ready to run. Faults: GENESIS_*, and the algorithm's own. */
 export function checkedConfiguration(
   configuration: EpochConfiguration,
@@ -168,8 +173,7 @@ export function checkedConfiguration(
   if (algorithm !== undefined) {
     const configured = algorithm.configure(consensus.parameters, faults);
     // A group that is left after a split may be too small to tolerate any fault. It continues all the same.
-    const { n, f, c, k } = faults;
-    const isFraction = epoch > 0 && f + c + k === 0 && faultsTolerated(n) === 0;
+    const isFraction = epoch > 0 && isFractionBudget(faults);
     return configured.ok || !isFraction ? configured : algorithm.configureFraction(faults);
   }
   const known = algorithms.map(({ name }) => name).join(", ");

@@ -12,6 +12,7 @@ export {
   decodeConfiguration,
   type EpochConfiguration,
   encodeConfiguration,
+  isFractionBudget,
   resized,
 } from "./configuration.ts";
 export {
