@@ -2,6 +2,7 @@ import type { Command } from "commander";
 import { homeOf, loadConfig, loadGenesis } from "../app/config/index.ts";
 import { type FsckReport, fsck } from "../app/fsck/index.ts";
 import { CodedError } from "../core/base/index.ts";
+import { rebuildWarning } from "../io/ports/index.ts";
 import { pc } from "./colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "./context.ts";
 import { bytesText, say, sayJson } from "./output.ts";
@@ -42,7 +43,7 @@ async function run(options: FsckFlags): Promise<void> {
   const left = report.problems.filter(({ isRepaired }) => !isRepaired);
   if (left.length === 0) return;
   const what = left.some(({ kind }) => kind !== "file")
-    ? "the state is damaged: move data/state away and start the host, which rebuilds it; once an epoch has ended, a writer needs the other writers for that (see docs/operating/README.md)"
+    ? `the state is damaged: move data/state away and start the host, which rebuilds it; ${rebuildWarning}`
     : options.repair === true
       ? "no neighbour could repair them: name others with --from"
       : "repair them with --repair, or start the host, which fetches content when clients ask for it";

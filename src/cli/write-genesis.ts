@@ -131,7 +131,7 @@ export function warnOfUnreadable({ publishers }: Genesis): void {
       !Number.isSafeInteger(perHour)
     )
       note(
-        `hosts cannot restart while the publisher ${key} is as in the genesis: its name or a pattern begins with a byte order mark, or its perHour is too large; correct the genesis before the first start, or else run smalti publisher grant for this key before any restart`,
+        `hosts cannot restart with the entry of the publisher ${key} in the genesis: its name or a pattern begins with a byte order mark, or its perHour is too large; correct the genesis if the network is new; if it is running, replace the entry with smalti publisher grant before any restart`,
       );
 }
 

@@ -111,7 +111,7 @@ export async function checkReceipt(
     return {
       kind: "unknown",
       detail:
-        "a receipt proves nothing here: a directory on the way contains a name that begins with a byte order mark; later receipts do, once the publisher has removed that entry (smalti publish --delete)",
+        "this receipt proves nothing: a directory on the way contains a name that begins with a byte order mark; ask the publisher to remove that entry (smalti publish --delete), then get a new receipt",
     };
   // Any other fault says that the receipt itself is malformed, and nothing about the answer.
   return verdict.error.code === "NOT_PROVEN"

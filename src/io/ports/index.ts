@@ -273,6 +273,10 @@ export interface BlobsReport {
   readonly trouble: string | undefined;
 }
 
+/** Ends every message that advises to rebuild `data/state`. */
+export const rebuildWarning =
+  'on a writer, first read "A damaged state" in docs/operating/README.md: it may never sign again';
+
 /**
  * A disk failure that the operator must solve. The host stops signing for good. `code`: see docs/reference/errors.md.
  */

@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory } from "../files/index.ts";
-import { type Bucket, BucketError } from "../ports/index.ts";
+import { type Bucket, BucketError, rebuildWarning } from "../ports/index.ts";
 import { isColdName } from "./blob-places.ts";
 
 /** Name of the object that says whose files the others are, and of the file that says that it was written. */
@@ -86,7 +86,7 @@ export class ClaimedBucket implements Bucket {
     if (named === undefined && (await this.#lacksContent()))
       throw new BucketError(
         this.where,
-        `the content that this host moved to a bucket is not here: put [blobs] s3 back as it was; if the content is lost, stop the host, and remove ${path} and data/state`,
+        `the content that this host moved to a bucket is not here: put [blobs] s3 back as it was; if the content is lost, stop the host, and remove ${path} and data/state; ${rebuildWarning}`,
       );
     if (named !== undefined && Buffer.from(named).toString() !== this.#owner)
       throw new BucketError(

@@ -1,6 +1,6 @@
 import { existsSync, rmSync } from "node:fs";
 import { bigEndian, readBigEndian } from "../../core/base/index.ts";
-import { type BlobsReport, type StateStore, StorageError } from "../ports/index.ts";
+import { type BlobsReport, rebuildWarning, type StateStore, StorageError } from "../ports/index.ts";
 import { claimPath } from "./claimed-bucket.ts";
 
 /** Key space of the files in the bucket. Each value is a size; an empty value marks a file to remove there. */
@@ -85,7 +85,7 @@ export function refuseWithoutBucket(
   if (isElsewhere || !new ColdIndex(index).isEmpty)
     throw new StorageError(
       "STORAGE_ELSEWHERE",
-      `some content of this host is in a bucket, but its configuration names none: put [blobs] s3 back; to leave the bucket, first run: smalti blobs migrate disk; if the bucket is lost, remove ${claimPath(directory)} and data/state`,
+      `some content of this host is in a bucket, but its configuration names none: put [blobs] s3 back; to leave the bucket, first run: smalti blobs migrate disk; if the bucket is lost, remove ${claimPath(directory)} and data/state; ${rebuildWarning}`,
     );
   rmSync(claimPath(directory), { force: true });
 }

@@ -2,6 +2,7 @@ import { mkdir } from "node:fs/promises";
 import { Overlay } from "../../core/base/index.ts";
 import {
   type FrozenState,
+  rebuildWarning,
   type StateStore,
   type StateValue,
   StorageError,
@@ -260,7 +261,7 @@ export class LmdbStateStore implements StateStore {
     if (value !== undefined) return value;
     throw new StorageError(
       "STORAGE_STATE_CORRUPT",
-      `the state store ${this.#directory} is damaged at key ${key}; move the directory away, and the host will rebuild it; once an epoch has ended, a writer needs the other writers for that (see docs/operating/README.md)`,
+      `the state store ${this.#directory} is damaged at key ${key}; move the directory away, and the host will rebuild it; ${rebuildWarning}`,
     );
   }
 }
