@@ -40,10 +40,18 @@ test("a proof with a trie that is deeper than the hash is refused", () => {
       nodes.push(node);
       root = nodeDigest(node);
     }
-    const found = entryIn(nodes, root, ["a"]);
+    const found = entryIn(nodes, root, { path: ["a"] });
     return found.ok ? "absent" : found.error.code;
   });
   assert.deepEqual(outcomes, ["absent", "INCOMPLETE_PROOF"]);
+});
+
+test("nodes that a stranger adds to a proof are never decoded", () => {
+  const top = encode([1, Array(16).fill(null)]);
+  const asked: Uint8Array[] = [];
+  const isReadable = (node: Uint8Array): boolean => asked.push(node) > 0;
+  assert.ok(entryIn([encode("junk"), top], nodeDigest(top), { path: ["a"], isReadable }).ok);
+  assert.deepEqual(asked, [top]);
 });
 
 test("text that begins with a byte order mark is read in nodes, and still refused in messages", () => {

@@ -357,7 +357,7 @@ export class MirrorClient extends ContentClient {
       const written = proofText(bytes);
       const read = written.ok ? readPathProof(written.value) : written;
       if (!read.ok) return read;
-      const entry = entryIn(read.value.nodes, trees, path.split("/"));
+      const entry = entryIn(read.value.nodes, trees, { path: path.split("/") });
       if (!entry.ok) return entry;
       for (const node of read.value.nodes) this.#nodes.keep(nodeDigest(node), node);
       return { ok: true, value: undefined };

@@ -193,8 +193,8 @@ function wrongAnswer({ receipt, proof }: Of<"wrong-answer">, court: Trial): Resu
   const comparable = isComparable(receipt, proof.leafIndex, court);
   if (!comparable.ok) return comparable;
   // Earlier releases cannot read a node with a name that begins with U+FEFF, and all hosts must judge alike.
-  const nodes = proof.nodes.filter((node) => decode(node).ok);
-  const entry = provenEntry({ ...proof, nodes }, { height: claim.height, path }, court);
+  const isReadable = (node: Uint8Array): boolean => decode(node).ok;
+  const entry = provenEntry(proof, { height: claim.height, path, isReadable }, court);
   if (!entry.ok) return entry;
   const said = saidOf(claim);
   const isTrue =

@@ -118,7 +118,7 @@ export function checkPathProof(trust: Trust, written: string): Result<ProvenPath
   const { path } = proof.value;
   const names = parseTreePath(path);
   if (!names.ok) return names;
-  const entry = entryIn(proof.value.nodes, body.trees, names.value);
+  const entry = entryIn(proof.value.nodes, body.trees, { path: names.value });
   if (!entry.ok) return entry;
   const { height } = body;
   const isNewest = proof.value.leafIndex === checkpoint.size - 1;

@@ -94,13 +94,20 @@ export function provenState(
   return ok({ body: body.value, tsMs: leaf.value.tsMs });
 }
 
+/** A path to look up. */
+interface Way {
+  readonly path: readonly string[];
+  /** Asked only about the nodes on the way. One that it refuses counts as missing. */
+  readonly isReadable?: (node: Uint8Array) => boolean;
+}
+
 /**
  * Verifies a proof and returns the entry at this path and height; `undefined` if there was none. Faults: MALFORMED_*,
  * WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM, WRONG_PROOF, INCOMPLETE_PROOF.
  */
 export function provenEntry(
   proof: StateProof,
-  about: { readonly height: number; readonly path: readonly string[] },
+  about: Way & { readonly height: number },
   by: { readonly network: Network; readonly verifier: Verifier },
 ): Result<Entry | undefined> {
   const certified = certifiedBy(by, proof.note);
@@ -109,17 +116,20 @@ export function provenEntry(
   if (!state.ok) return state;
   if (state.value.body.height !== about.height)
     return fail("WRONG_PROOF", `the proof is not of the state at height ${about.height}`);
-  return entryIn(proof.nodes, state.value.body.trees, about.path);
+  return entryIn(proof.nodes, state.value.body.trees, about);
 }
 
 /** Looks up a path below the root `trees` in the given directory nodes. Fault: INCOMPLETE_PROOF. */
 export function entryIn(
   nodes: readonly Uint8Array[],
   trees: Digest | undefined,
-  path: readonly string[],
+  { path, isReadable = () => true }: Way,
 ): Result<Entry | undefined> {
   const known = new Map(nodes.map((node) => [nodeDigest(node), node]));
-  const store = directoriesIn((root) => known.get(root));
+  const store = directoriesIn((root) => {
+    const node = known.get(root);
+    return node !== undefined && isReadable(node) ? node : undefined;
+  });
   try {
     return ok(lookup(store, trees, path));
   } catch (error) {
