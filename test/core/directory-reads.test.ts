@@ -43,7 +43,11 @@ test("a proof with a trie that is deeper than the hash is refused", () => {
     const found = entryIn(nodes, root, { path: ["a"] });
     return found.ok ? "absent" : found.error.code;
   });
-  assert.deepEqual(outcomes, ["absent", "INCOMPLETE_PROOF"]);
+  assert.deepEqual(
+    outcomes,
+    ["absent", "MALFORMED_SHAPE"],
+    "no node is missing: clients would fetch it for ever",
+  );
 });
 
 test("nodes that a stranger adds to a proof are never decoded", () => {

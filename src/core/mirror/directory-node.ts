@@ -1,4 +1,11 @@
-import { compareText, type Digest, defined, limits, type Result } from "../base/index.ts";
+import {
+  CodedError,
+  compareText,
+  type Digest,
+  defined,
+  limits,
+  type Result,
+} from "../base/index.ts";
 import {
   decodeWithMarks,
   digest,
@@ -107,7 +114,10 @@ export function directoriesIn(source: NodeSource): Directories {
   return { get: (root, name) => entryNamed(source, root, name) };
 }
 
-/** The entry with this name, or `undefined`. Throws {@link MissingNodeError}. */
+/**
+ * The entry with this name, or `undefined`. Throws {@link MissingNodeError}, on which callers fetch and try again, or
+ * MALFORMED_SHAPE.
+ */
 export function entryNamed(
   source: NodeSource,
   root: Digest | undefined,
@@ -119,7 +129,8 @@ export function entryNamed(
     const node = load(at, source);
     if (node.kind === "bucket") return node.entries.find((entry) => entry.name === name)?.entry;
     // No host writes such a trie, but a proof can hold one that was signed with the keys of an old epoch.
-    if (depth === depthMax) throw new MissingNodeError(at);
+    if (depth === depthMax)
+      throw new CodedError("MALFORMED_SHAPE", `directory node ${at} is nested too deeply`);
     at = node.children[nibble(hash, depth)]?.root;
   }
   return undefined;

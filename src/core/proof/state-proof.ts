@@ -1,4 +1,4 @@
-import { assert, type Digest, fail, limits, ok, type Result } from "../base/index.ts";
+import { assert, CodedError, type Digest, fail, limits, ok, type Result } from "../base/index.ts";
 import {
   bytes,
   exactBytes,
@@ -119,7 +119,7 @@ export function provenEntry(
   return entryIn(proof.nodes, state.value.body.trees, about);
 }
 
-/** Looks up a path below the root `trees` in the given directory nodes. Fault: INCOMPLETE_PROOF. */
+/** Looks up a path below the root `trees` in the given directory nodes. Faults: INCOMPLETE_PROOF, MALFORMED_SHAPE. */
 export function entryIn(
   nodes: readonly Uint8Array[],
   trees: Digest | undefined,
@@ -133,6 +133,7 @@ export function entryIn(
   try {
     return ok(lookup(store, trees, path));
   } catch (error) {
+    if (error instanceof CodedError) return fail(error.code, error.message);
     if (!(error instanceof MissingNodeError)) throw error;
     return fail("INCOMPLETE_PROOF", `the proof lacks directory node ${error.root}`);
   }
