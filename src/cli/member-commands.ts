@@ -3,6 +3,7 @@ import type { Command } from "commander";
 import * as v from "valibot";
 import type { EpochReport } from "../app/gateway/index.ts";
 import { algorithms, ConfigError, consensusOf } from "../app/genesis/index.ts";
+import { limits } from "../core/base/index.ts";
 import {
   type EpochConfiguration,
   isFractionBudget,
@@ -305,17 +306,17 @@ function refuseIgnored(
   { algorithm: name, parameters }: EpochConfiguration["consensus"],
 ): void {
   const algorithm = algorithms.find((one) => one.name === name);
-  if (
-    algorithm === undefined ||
-    !isFractionBudget(budget) ||
-    algorithm.configure(parameters, budget).ok
-  )
-    return;
+  // The writers refuse other sizes, and say why.
+  const isSize =
+    Number.isInteger(budget.n) && budget.n >= 1 && budget.n <= limits.committeeWritersMax;
+  if (algorithm === undefined || !isSize || !isFractionBudget(budget)) return;
+  const configured = algorithm.configure(parameters, budget);
+  if (configured.ok) return;
   const defaults = algorithm.configureFraction(budget);
   if (!defaults.ok || isDeepStrictEqual(parameters, defaults.value.parameters)) return;
   throw new ConfigError(
     "USAGE",
-    `a committee of ${budget.n} that tolerates no fault would ignore --parameters, and use ${JSON.stringify(defaults.value.parameters)}; give those, or omit the option`,
+    `this committee would ignore --parameters (${configured.error.detail}), and use ${JSON.stringify(defaults.value.parameters)}; correct them, or omit the option`,
   );
 }
 

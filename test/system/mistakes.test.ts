@@ -202,6 +202,10 @@ describe("common mistakes, and their error messages", () => {
     const two = ["epoch", "rule", "--writers", "2", "--faults", "0", ...by, "--parameters"];
     await refused([...two, known], 2, /would ignore --parameters/);
     await refused([...two, '{"leadersPerRound":2,"rule":"three"}'], 2, /GENESIS_COUNT/);
+    for (const n of ["0", "65", "one"]) {
+      const { code, stderr } = await net.run(...two.with(3, n), known);
+      assert.ok(code !== 0 && !stderr.includes("invariant"), stderr);
+    }
   });
 
   test("a slash before a tree does not count", async () => {
