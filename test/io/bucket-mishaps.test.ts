@@ -118,7 +118,10 @@ describe("mishaps with a bucket lose nothing", () => {
     await during(async (store) => {
       await areReadable(store, small);
       bucket.files.clear();
-      await assert.rejects(store.read(large), /remove .*owner and data\/state$/);
+      await assert.rejects(
+        store.read(large),
+        /remove .*owner and data\/state; warning: .*"A damaged state"/,
+      );
       assert.ok(store.has(large));
     });
     await loseIndex();
