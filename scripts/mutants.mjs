@@ -72,7 +72,11 @@ writeFileSync(runnerFile, seedRunner);
 function worldsOf(file = "") {
   if (/\/registers?\//.test(file)) return [{ registers: true }];
   if (/core\/pbft/.test(file)) return [{ consensus: "pbft" }, { consensus: "collector" }];
-  if (/core\/(committee|proof)|succession|app\/store\/(state-transfer|rewind|contested)/.test(file))
+  if (
+    /core\/(committee|proof)|succession|app\/store\/(state-transfer|rewind|execute-again|rebuild|epoch-trail|contested)/.test(
+      file,
+    )
+  )
     return [{ epochs: true }, {}];
   return [{}];
 }
@@ -143,7 +147,11 @@ const near = [
     ["recipes", "blob-store", "cold-files"],
   ],
   [/\/registers?\//, ["register-server", "register-attacks", "register-desk", "registers"]],
-  [/store\/(state-transfer|rewind|fraction)/, ["state-transfer", "refounding", "epochs"]],
+  [/store\/(rebuild|epoch-trail|index-history)/, ["lost-state", "epochs"]],
+  [
+    /store\/(state-transfer|rewind|execute-again|fraction)/,
+    ["state-transfer", "refounding", "epochs"],
+  ],
   [
     /committee|proof|succession|checkpoint|mirror\/(membership|administration|ending)|outstanding|executor/,
     [

@@ -9,6 +9,7 @@ import {
   isPassed,
   keepContest,
   openHostStore,
+  rebuildState,
   reopenHostStore,
   rewind,
   type Stage,
@@ -183,6 +184,7 @@ export class EpochHost implements EpochNode {
           )
         : await reopenHostStore(before, guardName);
     const { store } = opened;
+    if ((await rebuildState(store, { network: chosen, verifier }))?.ok) return this.#open(store);
     const chosenStage = defined<Stage>(stage, "chosen while it opens");
     const { newest } = chosenStage;
     const named = unfinishedTransfer(store.state);

@@ -213,7 +213,7 @@ class EpochRun {
     const { world } = this;
     const victim = this.#pick(world.writers);
     if (victim === undefined) return;
-    switch (this.#random.below(6)) {
+    switch (this.#random.below(8)) {
       case 0:
         return this.#atOnce("a kill", () => this.#kill(victim, "kill"));
       case 1:
@@ -231,6 +231,12 @@ class EpochRun {
         return this.#atOnce("one is cut off", () => {
           for (const other of world.hosts) if (other !== victim) world.cut(victim, other);
         });
+      case 5:
+        return this.#atOnce("a state is lost", () => this.#loseState(victim));
+      case 6:
+        return this.#atOnce("every state is lost", () => {
+          for (const host of world.hosts) if (host.isUp) this.#loseState(host);
+        });
       default:
         return this.#atOnce("no quorum on either side", () => {
           const [one, two] = [world.writers.slice(0, 2), world.writers.slice(2)];
@@ -244,6 +250,14 @@ class EpochRun {
     host.crash(how);
     const backMs = 50 + this.#random.below(20_000);
     world.scheduler.after(backMs, () => void host.boot());
+  }
+
+  /** The host may also crash while it rebuilds the state. */
+  #loseState(host: EpochHost): void {
+    this.#kill(host, "kill");
+    host.state.clear();
+    if (this.#random.below(3) === 0)
+      host.disk.plan({ step: 1 + this.#random.below(20), what: "crash-after" });
   }
 
   #mend(): void {

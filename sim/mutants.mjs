@@ -249,7 +249,7 @@ export const mutants = [
   },
   {
     file: "app/store/host-store.js",
-    find: "await this.#log.sync();\n        if (this.#joinChanged",
+    find: "await this.log.sync();\n        if (this.#joinChanged",
     put: "if (this.#joinChanged",
     says: "only the guard is synced",
   },
@@ -267,7 +267,7 @@ export const mutants = [
   },
   {
     file: "app/store/host-store.js",
-    find: "(about.isGuardWhole || hasMigrated) &&",
+    find: '(about.isGuardWhole || arrival === "enters") &&',
     put: "",
     says: "a damaged guard is trusted",
   },
@@ -1561,6 +1561,36 @@ export const mutants = [
     says: "anybody founds the network anew",
   },
   {
+    file: "app/store/host-store.js",
+    find: "const from = isBack ? last.from : await this.#enter(network);",
+    put: "const from = await this.#enter(network);",
+    says: "a rebuilt state resets the guard, and forgets what was signed in the epoch",
+  },
+  {
+    file: "app/store/rebuild.js",
+    find: "if (store.stage !== undefined)",
+    put: "if (true)",
+    says: "no lost state is rebuilt from the disk",
+  },
+  {
+    file: "app/store/epoch-trail.js",
+    find: "if (at < 0 || isElsewhere)",
+    put: "if (false)",
+    says: "a host that went back keeps its trail, and a rebuilt state reads foreign records",
+  },
+  {
+    file: "app/store/index-history.js",
+    find: "await asFarAsReadable(indexPast(logs, network));",
+    put: "",
+    says: "a rebuilt state lacks the past that was fetched",
+  },
+  {
+    file: "app/store/epoch-trail.js",
+    find: "stage === network ? from : firstPosition(state, stage, later[i + 1])",
+    put: "stage === network ? from : undefined",
+    says: "a rebuilt state lacks epochs that ended under an earlier release",
+  },
+  {
     file: "app/store/rewind.js",
     find: "if (!isBegun && !isBeyond(store, next))",
     put: "if (!isBegun)",
@@ -1573,7 +1603,7 @@ export const mutants = [
     says: "a writer that takes no part for a while forgets what it signed",
   },
   {
-    file: "app/store/rewind.js",
+    file: "app/store/execute-again.js",
     find: "state.write(begin(state, network, ended),",
     put: "state.write(begin(state, network, next === undefined ? undefined : ended),",
     says: "what is executed again begins the lost epoch as if it were the first",

@@ -25,6 +25,8 @@ const rareStates = [
   "epochs: a writer joins",
   "epochs: a writer is replaced",
   "epochs: another rule",
+  "epochs: a state is lost",
+  "epochs: every state is lost",
   "epochs: two ends at once",
   "epochs: a crash at a step of the disk",
   "epochs: a learner says it is ready, and is not there",

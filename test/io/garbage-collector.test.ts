@@ -20,9 +20,13 @@ test("a collection requested during a dry run really removes the blobs", async (
   const bytes = Buffer.from("no height names this");
   const digest = sha256(bytes);
   await blobs.putSmall([{ digest, bytes }]);
-  const empty = { log: { size: 0 }, pending: new Map(), height: 0 };
+  const empty = { log: { size: 0 }, pending: new Map(), commit: { index: 0 }, height: 0 };
   const parts = {
-    ...{ store: { blobs }, metrics: createMetrics(), log: { info: () => undefined } },
+    ...{
+      store: { recoveredUntil: 0, blobs },
+      metrics: createMetrics(),
+      log: { info: () => undefined },
+    },
     ...{ heads: { servedHeight: 1 }, role: { state: empty } },
     archive: { height: () => undefined },
     content: { height: 1, retainer: { keep: () => undefined } },

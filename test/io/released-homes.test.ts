@@ -95,6 +95,18 @@ for (const { release, format, tail, text, hasRegisters } of [
       assert.equal(await must("ref", "get", "greeting", ...state()), "again\n");
     });
 
+    test("its writer rebuilds a lost state in that epoch, and signs again", async () => {
+      const { height, stateDigest, epoch } = writer.status();
+      await writer.stop();
+      await rm(join(work, "net", "w0", "data", "state"), { recursive: true });
+      writer = await startNode(join(work, "net", "w0"));
+      await until(() => writer.status().height === height, 20_000, "its state is back");
+      assert.deepEqual([writer.status().stateDigest, writer.status().epoch], [stateDigest, epoch]);
+      await must("log", "append", "five", ...state());
+      const told = await must("log", "tail", "--count", String(tail), ...state());
+      assert.equal(told, "0\tone\n1\ttwo\n2\tthree\n");
+    });
+
     test("is migrated whatever a crash amid an earlier migration left", async () => {
       for (const lost of [[], ["lock.mdb"], ["data.mdb"], ["data.mdb", "lock.mdb"]]) {
         const again = await unpackRelease(release);

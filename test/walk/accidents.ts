@@ -170,6 +170,22 @@ export const accidents = {
       await signsAgain(world, name);
     },
   },
+  "lose the state of writers": {
+    weight: 3,
+    isSteady: true,
+    when: isCalm,
+    run: async (world, random) => {
+      const { writers } = world.model;
+      const names = random.below(2) === 0 ? [...writers] : [anyWriter(world.model, random)];
+      for (const name of names) {
+        world.typed.push(`kill ${name}; rm -r ${name}/data/state`);
+        await stop(world, name);
+        await rm(join(world.host(name).home, "data", "state"), { recursive: true });
+      }
+      for (const name of names) await start(world, name);
+      for (const name of names) await signsAgain(world, name);
+    },
+  },
   "lose a disk": {
     weight: 3,
     isSteady: true,

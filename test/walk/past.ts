@@ -140,6 +140,22 @@ const stories: readonly Story[] = [
     ],
   },
   {
+    says: "writers lose their states in a later epoch, and in a refounded one",
+    consensus: "dag",
+    steps: [
+      "publish",
+      "end the epoch",
+      "start it again",
+      "lose the state of writers",
+      "publish",
+      "start it again",
+      "lose two writers, and refound the network",
+      "start it again",
+      "lose the state of writers",
+      "publish",
+    ],
+  },
+  {
     says: "five callers of one appender",
     consensus: "dag",
     steps: ["append from five callers", "append from five callers"],

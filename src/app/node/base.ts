@@ -16,6 +16,7 @@ import {
   installSnapshot,
   migrateData,
   openHostStore,
+  rebuildState,
   reopenHostStore,
   rewind,
   type Stage,
@@ -141,6 +142,7 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
   if (stage === undefined) throw new CodedError("INTERNAL", "the stage is chosen with the store");
   const { store } = opened;
   onStore(store);
+  if (await hasRebuilt(base, store, chosen)) return openStage(base, { before: store, onStore });
   const { newest } = stage;
   const named = unfinishedTransfer(store.state);
   if (named !== undefined) {
@@ -148,6 +150,23 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
     await installSnapshot(store, { named, newest });
   } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage };
   return openStage(base, { before: store, onStore });
+}
+
+/** Rebuilds a state that was lost after the first epoch, if the disk has all that it takes. */
+async function hasRebuilt(
+  { verifier, log }: Base,
+  store: HostStore,
+  network: Network,
+): Promise<boolean> {
+  const rebuilt = await rebuildState(store, { network, verifier });
+  if (rebuilt?.ok === true)
+    log.info({ epoch: rebuilt.value }, "rebuilt the state up to the beginning of this epoch");
+  else if (rebuilt !== undefined)
+    log.warn(
+      { reason: rebuilt.error.detail },
+      "cannot rebuild the state from this disk; fetching it from other hosts",
+    );
+  return rebuilt?.ok === true;
 }
 
 /** Brings data of an earlier release up to date. */

@@ -112,7 +112,9 @@ export function openHere(
   const feed = new MessageFeed({ store, archive, news, next: of.messages });
   const follow = new Follow({ network, batches, heads, news });
   const end = async (error: unknown): Promise<void> => {
-    if (error instanceof StorageError) await store.markFailed(error.message);
+    // A damaged state says nothing about log and guard, and those decide whether this host may sign.
+    if (error instanceof StorageError && error.code !== "STORAGE_STATE_CORRUPT")
+      await store.markFailed(error.message);
     fatal(error);
   };
   return {

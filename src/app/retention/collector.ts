@@ -41,7 +41,7 @@ export interface Reserved {
 interface CollectorParts {
   readonly config: Pick<Config, "retain">;
   readonly verifier: Verifier;
-  readonly store: { readonly blobs: BlobStore };
+  readonly store: { readonly blobs: BlobStore; readonly recoveredUntil: number };
   readonly archive: Archive;
   readonly heads: Heads;
   readonly content: Content;
@@ -118,6 +118,11 @@ export class GarbageCollector implements Service {
       throw new CodedError(
         "INCOMPLETE",
         "nothing is served here yet, so all content may be needed",
+      );
+    if (this.#parts.role.state.commit.index < store.recoveredUntil)
+      throw new CodedError(
+        "INCOMPLETE",
+        "this host is still executing its log, which may name any content; try again later",
       );
     const kept = keptHeights(config.retain, heights, await this.#named(heights.newest));
     if (!isDry) content.retainer.keep(kept);

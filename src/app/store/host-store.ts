@@ -30,6 +30,7 @@ import {
 import { BatchArchive } from "./batch-archive.ts";
 import { type Before, dropHistory } from "./drop-history.ts";
 import { stagesOf, successorWrites } from "./epoch-end.ts";
+import { EpochTrail } from "./epoch-trail.ts";
 import { fractionWrites } from "./fraction-writes.ts";
 import { readJoin, writeJoin } from "./join-file.ts";
 import { logKeys } from "./keys.ts";
@@ -59,8 +60,12 @@ export class HostStore {
   readonly batches: BatchArchive;
   readonly past: PastBatches;
   readonly snapshots: SnapshotFiles;
+  readonly trail: EpochTrail;
+  /** For reading. Records are added by {@link append}. */
+  readonly log: RecordLog;
+  /** The last batch that the log had at the restart. Until it is executed, the state may be far behind the content. */
+  recoveredUntil = 0;
   #ended: EndedState | undefined;
-  readonly #log: RecordLog;
   readonly #index: LogIndex;
   #protocol: Protocol | undefined;
   readonly #guardFile: GuardFile;
@@ -91,9 +96,10 @@ export class HostStore {
     this.#isMarked = parts.isMarked;
     this.state = parts.state;
     this.blobs = parts.blobs;
-    this.#log = parts.log;
+    this.log = parts.log;
     this.past = new PastBatches(parts.state, parts.files, parts.directory);
     this.snapshots = new SnapshotFiles(parts.files, parts.directory);
+    this.trail = new EpochTrail(parts.files, parts.directory);
     this.batches = new BatchArchive(parts.state, parts.log, this.past);
     this.#index = new LogIndex(parts.state);
     this.#guardFile = parts.guardFile;
@@ -124,7 +130,7 @@ export class HostStore {
   }
 
   #appendLog(record: LogRecord): void {
-    this.#index.add(record, this.#log.append(record.type, record.bytes));
+    this.#index.add(record, this.log.append(record.type, record.bytes));
     this.batches.logged(record.bytes.length);
   }
 
@@ -140,7 +146,7 @@ export class HostStore {
    * ever.
    */
   async sync(): Promise<void> {
-    await this.#log.sync();
+    await this.log.sync();
     if (this.#joinChanged && this.#guard.joined !== undefined) {
       await writeJoin(this.#files, this.#joinDirectories, this.#guard.joined);
       this.#joinChanged = false;
@@ -193,12 +199,12 @@ export class HostStore {
     const executed = state.commit.index;
     const needed = this.#isAway ? 0 : horizon;
     const entries = this.#index.take({ executed, horizon: needed, isServing: this.#isWriter });
-    const from = this.#index.replayFrom(this.#log.end);
+    const from = this.#index.replayFrom(this.log.end);
     this.state.write(entries, ...writes, [
       // Encoded when the store commits, not in every turn.
       [stateKeys.mirror, () => encodeState(state)],
       [logKeys.replayFrom, positionBytes(from)],
-      [logKeys.logEnd, positionBytes(this.#log.end)],
+      [logKeys.logEnd, positionBytes(this.log.end)],
     ]);
   }
 
@@ -234,32 +240,32 @@ export class HostStore {
 
   async #read(name: RecordName): Promise<Uint8Array | undefined> {
     const position = this.#index.positionOf(name);
-    return position && (await this.#log.read(position)).bytes;
+    return position && (await this.log.read(position)).bytes;
   }
 
   /** Drops the history before an epoch. A quorum must store the state with which that epoch began. */
   async forget(before: Before): Promise<void> {
-    await dropHistory({ state: this.state, log: this.#log }, before);
+    await dropHistory({ state: this.state, log: this.log }, before);
   }
 
   /** Returns the open parts, for the store of another epoch. This object must not be used afterwards. */
   async release(): Promise<StoreParts> {
     // The next epoch reads from the end of the log, so everything before must be durable.
-    await this.#log.sync();
+    await this.log.sync();
     await this.state.flushed();
     await this.#guardFile.close();
     await this.past.close();
     const { state, blobs } = this;
     const [keysDirectory = this.#directory] = this.#joinDirectories;
     const where = { directory: this.#directory, keysDirectory, files: this.#files };
-    return { ...where, state, blobs, log: this.#log };
+    return { ...where, state, blobs, log: this.log };
   }
 
   async close(): Promise<void> {
     try {
       await this.state.flushed();
     } finally {
-      for (const part of [this.#log, this.#guardFile, this.past, this.blobs, this.state])
+      for (const part of [this.log, this.#guardFile, this.past, this.blobs, this.state])
         await part.close();
     }
   }
@@ -285,7 +291,7 @@ export class HostStore {
     this.#isWriter = about.self !== undefined;
     this.#isAway = about.isAway === true;
     this.#isReturning = about.hasSignedElsewhere === true;
-    const hasMigrated = await this.#bindTo(network, about.genesisFile);
+    const arrival = await this.#bindTo(network, about.genesisFile);
     const joined = await readJoin(this.#files, this.#joinDirectories, network.group);
     this.#guard = { ...this.#guard, joined };
     // One of the places may lack it: the disk was replaced, or an earlier release wrote only one.
@@ -303,8 +309,8 @@ export class HostStore {
     const state = decoded?.value ?? initialState(network);
     const records = await this.#readLog(network.consensus, state.commit.index);
     const maySign =
-      (about.isGuardWhole || hasMigrated) &&
-      about.hasSignedElsewhere !== true &&
+      (about.isGuardWhole || arrival === "enters") &&
+      (about.hasSignedElsewhere !== true || arrival === "returns") &&
       !this.#isMarked &&
       (about.self === undefined ||
         network.consensus.isVouchedFor(records, { guard: this.#guard.place, self: about.self }));
@@ -322,7 +328,7 @@ export class HostStore {
   async #readLog(protocol: Protocol, executed: number): Promise<readonly LogRecord[]> {
     const records: LogRecord[] = [];
     let last = executed;
-    for await (const logged of this.#log.scan(positionOf(this.state.get(logKeys.replayFrom)))) {
+    for await (const logged of this.log.scan(positionOf(this.state.get(logKeys.replayFrom)))) {
       const record = readable(protocol.readRecord(logged.type, logged.bytes));
       const { batch, ...part } = record;
       const isExecuted = batch !== undefined && batch.index <= executed;
@@ -335,6 +341,7 @@ export class HostStore {
       this.#index.add(isExecuted ? part : record, logged.position);
       records.push(record);
     }
+    this.recoveredUntil = last;
     return records;
   }
 
@@ -345,9 +352,10 @@ export class HostStore {
 
   /**
    * Checks that the data belong to this network. Moves them on if the network is the next epoch of theirs, or a group
-   * that split from it, and returns true then. Binds an empty directory.
+   * that split from it: the host `enters` it, or `returns` to it if log and guard are there already and only the state
+   * was behind. Binds an empty directory.
    */
-  async #bindTo(network: Network, genesisFile: string): Promise<boolean> {
+  async #bindTo(network: Network, genesisFile: string): Promise<"stays" | "enters" | "returns"> {
     const { stage } = this;
     if (stage === undefined && network.parent !== undefined)
       throw new StorageError(
@@ -355,28 +363,48 @@ export class HostStore {
         `${this.#directory} is empty, but this group began with a split: copy the data directory of another member, without guard* and joined-split, and start again; in a group with f = 0 this host then serves, but can never sign again`,
       );
     if (stage === undefined) this.state.write([[logKeys.group, stageBytes(network)]]);
-    if (stage === undefined || isAt(stage, network)) return false;
+    if (stage === undefined || isAt(stage, network)) {
+      const { state } = this;
+      await this.trail.enter(network, { from: positionOf(state.get(logKeys.began)), state });
+      return "stays";
+    }
     const parent = network.parent?.network;
     if (parent === undefined || !isAt(stage, parent))
       throw new StorageError(
         "STORAGE_OTHER_NETWORK",
         `${this.#directory} has the data of another network than the one in ${genesisFile}; use another directory ([store] dir), or the genesis of that network`,
       );
-    // The new group or epoch has a guard of its own, and nothing is signed there yet. Each write fills one of the
-    // guard's two slots. The state follows, in one batch.
-    this.#guard = { ...this.#guard, place: 0 };
-    await this.#writeGuard();
-    await this.#writeGuard();
+    return this.#moveTo(network, parent);
+  }
+
+  async #moveTo(network: Network, parent: Network): Promise<"enters" | "returns"> {
+    const last = (await this.trail.read()).entered.at(-1);
+    const isBack = last !== undefined && isAt(last, network);
+    const from = isBack ? last.from : await this.#enter(network);
     const isEpoch = parent.group === network.group && network.parent?.at.refounded === undefined;
     if (isEpoch) this.#ended = await endedState(this.state, network);
     this.state.write([
       ...(isEpoch ? successorWrites(this.state, network) : fractionWrites(this.state, network)),
       [logKeys.group, stageBytes(network)],
-      [logKeys.replayFrom, positionBytes(this.#log.end)],
-      [logKeys.began, positionBytes(this.#log.end)],
+      [logKeys.replayFrom, positionBytes(from)],
+      [logKeys.began, positionBytes(from)],
     ]);
     await this.state.flushed();
-    return true;
+    return isBack ? "returns" : "enters";
+  }
+
+  /**
+   * Prepares the guard of a new group or epoch, in which nothing is signed yet, and then notes where its log begins.
+   * Returns that position. The state follows.
+   */
+  async #enter(network: Network): Promise<Position> {
+    this.#guard = { ...this.#guard, place: 0 };
+    // Each write fills one of the guard's two slots.
+    await this.#writeGuard();
+    await this.#writeGuard();
+    const from = this.log.end;
+    await this.trail.enter(network, { from, state: this.state });
+    return from;
   }
 
   /**

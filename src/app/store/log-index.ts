@@ -2,6 +2,7 @@ import { assert, limits } from "../../core/base/index.ts";
 import { type LogRecord, type RecordName, recordKey } from "../../core/consensus/index.ts";
 import { type Position, type StateStore, StorageError } from "../../io/ports/index.ts";
 import { batchEntry } from "./batch-entry.ts";
+import { isBefore } from "./positions.ts";
 import { oldPosition, placeEntry } from "./record-index.ts";
 
 /** Places below the horizon that stay in memory, since peers that are a batch behind request their records. */
@@ -10,10 +11,6 @@ const servedPlaces = limits.gcRounds;
 interface Named {
   readonly name: RecordName;
   readonly position: Position;
-}
-
-function isBefore(a: Position, b: Position): boolean {
-  return a.segment < b.segment || (a.segment === b.segment && a.offset < b.offset);
 }
 
 /** Finds records in the log by name, and knows from which position a restart must read. */

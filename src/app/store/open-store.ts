@@ -14,6 +14,7 @@ import {
   openRecordLog,
   openStateStore,
 } from "../../io/storage/index.ts";
+import { trailName } from "./epoch-trail.ts";
 import { durableEnd, failedMarker, HostStore, type StoreParts } from "./host-store.ts";
 
 /** How the parts of a data directory are opened and removed. */
@@ -82,7 +83,8 @@ async function open(
   const stateDirectory = join(directory, "state");
   // Without its log the state proves nothing, and its positions would point to records that are yet to be written.
   const isLogThere = (await files.readdir(join(directory, "log")).catch(() => [])).length > 0;
-  if (!isLogThere) await on.removeAll(stateDirectory);
+  if (!isLogThere)
+    for (const name of [trailName, "state"]) await on.removeAll(join(directory, name));
   const state = await on.openState(stateDirectory);
   const opened: { close(): Promise<void> }[] = [state];
   try {

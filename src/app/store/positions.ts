@@ -14,3 +14,8 @@ export function positionOf(bytes: Uint8Array | undefined): Position {
     offset: readBigEndian(bytes.subarray(4, 10)),
   };
 }
+
+/** Whether `a` comes before `b` in their log. */
+export function isBefore(a: Position, b: Position): boolean {
+  return a.segment < b.segment || (a.segment === b.segment && a.offset < b.offset);
+}

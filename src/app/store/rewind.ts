@@ -1,47 +1,14 @@
-import { assert, defined, equalBytes } from "../../core/base/index.ts";
-import { lineageOf, type Network, type NetworkParent } from "../../core/committee/index.ts";
-import { rootOf, type Verifier } from "../../core/crypto/index.ts";
-import {
-  EncodedChanges,
-  encodeState,
-  type MirrorState,
-  stateKeys,
-} from "../../core/mirror/index.ts";
-import {
-  Executor,
-  type ExecutorEffect,
-  initialState,
-  mirrorConfigOf,
-  successorState,
-} from "../../core/replica/index.ts";
-import { type StateStore, StorageError } from "../../io/ports/index.ts";
+import { defined } from "../../core/base/index.ts";
+import { lineageOf, type Network } from "../../core/committee/index.ts";
+import type { Verifier } from "../../core/crypto/index.ts";
+import { StorageError } from "../../io/ports/index.ts";
 import { hasReached, stagesOf } from "./epoch-end.ts";
-import { fractionWrites } from "./fraction-writes.ts";
+import { executeAgain, wayTo } from "./execute-again.ts";
 import type { HostStore } from "./host-store.ts";
-import { logKeys, logSpaces } from "./keys.ts";
-import {
-  madeSnapshot,
-  type NamedSnapshot,
-  removeReplicated,
-  restore,
-  snapshotHere,
-} from "./state-transfer.ts";
+import { logKeys } from "./keys.ts";
+import { madeSnapshot, snapshotHere } from "./state-transfer.ts";
 import { isAt, stageIn } from "./stored-stage.ts";
 import { stateIn } from "./stored-state.ts";
-
-/** Batches read at a time. */
-const batchesAtOnce = 100;
-
-/** The checkpoint from which a refounded network goes on. */
-type Place = NetworkParent["at"];
-
-/** Where this host can start to execute its own batches again, up to that checkpoint. */
-interface Way {
-  /** Consecutive epochs. The last one is that of the lost committee. */
-  readonly epochs: readonly Network[];
-  /** The snapshot with which the first of them began; `undefined` for the initial state of the genesis. */
-  readonly named: NamedSnapshot | undefined;
-}
 
 /**
  * Undoes what this host executed beyond the checkpoint from which a refounded network goes on. Hosts that survived the
@@ -62,7 +29,8 @@ export async function rewind(
   const isBegun = store.state.get(logKeys.rewinding) !== undefined;
   if (!isBegun && !isBeyond(store, next)) return false;
   store.batches.use(stagesOf(network));
-  const way = wayTo(store, lineage.slice(0, at + 1), goesOn);
+  const kept = [madeSnapshot(store.state), snapshotHere(store.state)];
+  const way = wayTo(store, { lineage: lineage.slice(0, at + 1), at: goesOn, kept });
   if (way === undefined)
     throw new StorageError(
       "STORAGE_BEFORE_SPLIT",
@@ -81,116 +49,4 @@ function isBeyond(store: HostStore, next: Network): boolean {
   const state = stateIn(store.state);
   if (state === undefined || state.log.size > at.size) return state !== undefined;
   return state.commit.index > at.commit.index && !hasReached(store.state, next);
-}
-
-/**
- * Returns the shortest way for which this host has all data. A host that died when an epoch had just begun has no
- * snapshot of that beginning, but still the one of the epoch before.
- */
-function wayTo(store: HostStore, lineage: readonly Network[], at: Place): Way | undefined {
-  const kept = [madeSnapshot(store.state), snapshotHere(store.state)];
-  for (let i = lineage.length - 1; i >= 0; i--) {
-    const { epoch, group, parent } = lineage[i] as Network;
-    // No way leads across a split: this host may have been in the other group, or in none.
-    if (parent !== undefined && parent.network.group !== group) return undefined;
-    const named = kept.find((one) => one?.epoch === epoch);
-    if (parent !== undefined && named === undefined) continue;
-    const after = parent?.at.commit.index ?? 0;
-    return hasBatches(store, after, at) ? { epochs: lineage.slice(i), named } : undefined;
-  }
-  return undefined;
-}
-
-function hasBatches({ batches }: HostStore, after: number, { commit }: Place): boolean {
-  for (let index = after + 1; index <= commit.index; index++) if (!batches.has(index)) return false;
-  return true;
-}
-
-/**
- * Executes the epochs of a way again. After a crash it starts over, until only the epoch of the lost committee is left.
- */
-async function executeAgain(
-  store: HostStore,
-  { epochs, named, at, verifier }: Way & { readonly at: Place; readonly verifier: Verifier },
-): Promise<void> {
-  const { state } = store;
-  state.write([[logKeys.rewinding, new Uint8Array(1)]]);
-  await state.flushed();
-  let ended: MirrorState | undefined;
-  if (named === undefined) await removeReplicated(state);
-  else ended = (await restore(store, { named, newest: defined(epochs.at(-1), "one") })).ended;
-  for (const [i, network] of epochs.entries()) {
-    const next = epochs[i + 1]?.parent?.at;
-    state.write(begin(state, network, ended), [
-      [stateKeys.certifiedState, undefined],
-      // A restart in the middle needs nothing from the log: its newest batches do not follow this state.
-      [logKeys.replayFrom, state.get(logKeys.logEnd)],
-      ...(next === undefined ? [[logKeys.rewinding, undefined] as const] : []),
-    ]);
-    await state.flushed();
-    ended = await execute(store, { network, at: next ?? at, verifier });
-  }
-  state.write([[stateKeys.certifiedState, encodeState(defined(ended, "it was executed"))]]);
-  await state.flushed();
-}
-
-/** The writes with which an epoch begins, after the state in which the one before ended. */
-function begin(
-  state: StateStore,
-  network: Network,
-  ended: MirrorState | undefined,
-): readonly (readonly [string, Uint8Array | undefined])[] {
-  if (ended === undefined) return [[stateKeys.mirror, encodeState(initialState(network))]];
-  if (network.parent?.at.refounded === undefined)
-    return [[stateKeys.mirror, encodeState(successorState(ended, network))]];
-  state.write([[stateKeys.certifiedState, encodeState(ended)]]);
-  // Its batches are here already, and are executed next.
-  const isBatch = (key: string): boolean =>
-    [logSpaces.batch, logSpaces.certificate].some((space) => key.startsWith(`${space}/`));
-  return fractionWrites(state, network).filter(([key]) => !isBatch(key));
-}
-
-/** Executes the batches of an epoch up to the checkpoint `at`. Returns the state there. */
-async function execute(
-  store: HostStore,
-  {
-    network,
-    at,
-    verifier,
-  }: { readonly network: Network; readonly at: Place; readonly verifier: Verifier },
-): Promise<MirrorState> {
-  const { state, blobs } = store;
-  const lists = new Map<string, EncodedChanges>();
-  const executor = new Executor(
-    defined(stateIn(store.state), "it has just been written"),
-    mirrorConfigOf(network, verifier),
-    { get: (key) => state.get(key), changes: (digest) => lists.get(digest) },
-  );
-  const perform = async (effects: readonly ExecutorEffect[]): Promise<void> => {
-    const writes = effects.flatMap((one) => (one.type === "state" ? [one.writes] : []));
-    // In one batch, so that a restart can continue from here.
-    state.write(...writes, [[stateKeys.mirror, encodeState(executor.state)]]);
-    executor.written();
-    const needed = effects.find((one) => one.type === "changes-needed");
-    const list = needed?.changes.digest;
-    if (list !== undefined) lists.set(list, new EncodedChanges(await blobs.read(list)));
-    const isPaused = effects.some(({ type }) => type === "execution-paused");
-    if (list !== undefined || isPaused) await perform(executor.run());
-  };
-  for (;;) {
-    const { index } = executor.state.commit;
-    if (index >= at.commit.index) break;
-    const until = Math.min(at.commit.index, index + batchesAtOnce);
-    const batches = await store.batches.batches(index, until);
-    assert(batches.length > 0, "all batches up to there are here");
-    for (const batch of batches) {
-      await perform(executor.accept(batch));
-      lists.clear();
-    }
-    await state.flushed();
-  }
-  const { log } = executor.state;
-  const isThere = log.size === at.size && equalBytes(rootOf(log), at.root);
-  assert(isThere, "the same batches lead to the checkpoint that a quorum cosigned");
-  return executor.state;
 }

@@ -34,6 +34,16 @@ export class SnapshotFiles {
     }
   }
 
+  /** Yields the names and lengths of all files. */
+  async *all(): AsyncGenerator<SnapshotRef> {
+    for (const digest of await this.#files.readdir(this.#directory).catch(() => [])) {
+      if (!isDigest(digest)) continue;
+      const file = await this.#files.open(join(this.#directory, digest), constants.O_RDONLY);
+      const { size } = await file.stat().finally(() => file.close());
+      yield { digest, bytes: size };
+    }
+  }
+
   /** Writes a piece whose digest the caller has checked. The file's name is durable once {@link sync} has resolved. */
   async put({ digest }: SnapshotRef, content: Uint8Array): Promise<void> {
     await this.#files.mkdir(this.#directory);

@@ -177,6 +177,38 @@ export async function listOf(
     : readSnapshotList(bytes);
 }
 
+async function isWhole(files: SnapshotFiles, { pieces }: SnapshotList): Promise<boolean> {
+  for (const piece of pieces) if ((await files.read(piece)) === undefined) return false;
+  return true;
+}
+
+/** Finds the snapshots up to an epoch of which all pieces are stored, newest first, without the state that names them. */
+export async function wholeSnapshots(
+  files: SnapshotFiles,
+  epochMax: number,
+): Promise<readonly NamedSnapshot[]> {
+  const found: NamedSnapshot[] = [];
+  for await (const file of files.all()) {
+    const list = file.bytes <= limits.snapshotListBytesMax ? await listOf(files, file) : undefined;
+    if (list?.ok === true && list.value.epoch <= epochMax && (await isWhole(files, list.value)))
+      found.push({ ...file, epoch: list.value.epoch });
+  }
+  return found.sort((a, b) => b.epoch - a.epoch);
+}
+
+/** Returns the writes that name such snapshots again. That of the present epoch awaits the quorum's word once more. */
+export function snapshotWrites(
+  found: readonly NamedSnapshot[],
+  present: number,
+): readonly (readonly [string, Uint8Array | undefined])[] {
+  const made = found.find(({ epoch }) => epoch === present);
+  const older = found.find(({ epoch }) => epoch < present);
+  return [
+    [logKeys.made, made && encodeNamed(made)],
+    [logKeys.snapshot, older && encodeNamed(older)],
+  ];
+}
+
 // ── beginning with one ──
 
 /** Entries written at a time while a snapshot is installed: some tens of milliseconds of work. */
@@ -265,9 +297,7 @@ export async function scheduleInstall(
   named: NamedSnapshot,
 ): Promise<boolean> {
   const list = await listOf(snapshots, named);
-  if (!list.ok) return false;
-  for (const piece of list.value.pieces)
-    if ((await snapshots.read(piece)) === undefined) return false;
+  if (!list.ok || !(await isWhole(snapshots, list.value))) return false;
   await snapshots.sync();
   state.write([[logKeys.transfer, encodeNamed(named)]]);
   await state.flushed();

@@ -18,7 +18,11 @@ export interface StoredStage {
 /** Returns the group and epoch that the data of a state store belong to; `undefined` for an empty store. */
 export function stageIn(state: Pick<StateStore, "get">): StoredStage | undefined {
   const bound = state.get(logKeys.group);
-  if (bound === undefined) return undefined;
+  return bound && stageOfBytes(bound);
+}
+
+/** The reverse of {@link stageBytes}. */
+export function stageOfBytes(bound: Uint8Array): StoredStage {
   const epoch = bound.length > 32 ? readBigEndian(bound.subarray(32)) : 0;
   return { group: toHex(bound.subarray(0, 32)) as Digest, epoch };
 }

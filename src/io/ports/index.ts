@@ -275,7 +275,7 @@ export interface BlobsReport {
 
 /** Ends every message that advises to rebuild `data/state`. */
 export const rebuildWarning =
-  'warning: after the first epoch, a writer that does this cannot sign until a quorum of other writers answers, and a sole writer never can (see "A damaged state" in the manual)';
+  'warning: a writer that cannot rebuild the state from its own disk needs other writers before it signs again (see "A damaged state" in the manual)';
 
 /**
  * A disk failure that the operator must solve. The host stops signing for good. `code`: see docs/reference/errors.md.
