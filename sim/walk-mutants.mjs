@@ -138,7 +138,7 @@ export const walkMutants = [
     by: "walk",
   },
   {
-    file: "app/store/rewind.js",
+    file: "app/store/execute-again.js",
     find: "if (parent !== undefined && parent.network.group !== group)",
     put: "if (parent !== undefined && (parent.network.group !== group || parent.at.refounded !== undefined))",
     says: "a refounded network cannot be refounded",
