@@ -147,7 +147,8 @@ const near = [
     ["recipes", "blob-store", "cold-files"],
   ],
   [/\/registers?\//, ["register-server", "register-attacks", "register-desk", "registers"]],
-  [/store\/(rebuild|epoch-trail|index-history)/, ["lost-state", "epochs"]],
+  [/store\/host-store/, ["host-store", "guard-file", "lost-state"]],
+  [/store\/(rebuild|epoch-trail|index-history)/, ["epoch-trail", "lost-state"]],
   [
     /store\/(state-transfer|rewind|execute-again|fraction)/,
     ["state-transfer", "refounding", "epochs"],
