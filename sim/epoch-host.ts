@@ -184,7 +184,9 @@ export class EpochHost implements EpochNode {
           )
         : await reopenHostStore(before, guardName);
     const { store } = opened;
-    if ((await rebuildState(store, { network: chosen, verifier }))?.ok) return this.#open(store);
+    const writer = { nodeKey, epoch: Math.max(0, ...this.entered) };
+    const rebuilder = { network: chosen, verifier, directory: home, writer };
+    if ((await rebuildState(store, rebuilder))?.ok) return this.#open(store);
     const chosenStage = defined<Stage>(stage, "chosen while it opens");
     const { newest } = chosenStage;
     const named = unfinishedTransfer(store.state);

@@ -30,10 +30,10 @@ async function check(steps: string, expected: string): Promise<void> {
     for (let i = 0; i < epoch; i++) state.write([[stateKeys.hop(group, i), Uint8Array.of(i)]]);
     await trail.enter(networkIn(epoch), { from: { segment: 0, offset: numbers[1] ?? 0 }, state });
   }
-  const { entered, hops } = await trail.read();
+  const { entered, entries } = await trail.read();
   assert.equal(entered.map((one) => `${one.epoch}@${one.from.offset}`).join(" "), expected);
   assert.deepEqual(
-    [...hops].map(([key, wire]) => [key, ...wire]),
+    [...entries].map(([key, wire]) => [key, ...wire]),
     Array.from({ length: epoch }, (_, i) => [stateKeys.hop(group, i), i]),
   );
 }

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
-import { readdir, rm } from "node:fs/promises";
+import { cp, readdir, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { limits } from "../../src/core/base/index.ts";
 import { appendVia, readOrder } from "../support/load.ts";
-import { type HostProcess, type Net, until } from "../support/net.ts";
+import { type HostProcess, type Net, smalti, until } from "../support/net.ts";
 import { publishFiles, startTuned } from "../support/repute.ts";
 import { flipByte, noEvidence } from "../support/signed-blocks.ts";
 
@@ -107,6 +108,54 @@ describe("a sole writer loses its state after the first epoch", () => {
     await goesOnAfterLosing("state");
   });
 
+  /** Starts the stopped writer, which must refuse. */
+  async function refuses(why: RegExp): Promise<void> {
+    const { code, stderr } = await smalti(["start", "--home", writer.host.home]);
+    assert.equal(code, 8, stderr);
+    assert.match(stderr, why);
+  }
+
+  test("with a damaged trail it refuses, and the old state still serves", async () => {
+    await writer.end();
+    const [state, trail] = [dataOf(writer, "state"), dataOf(writer, "epochs/00000000.log")];
+    await rename(state, `${state}.old`);
+    assert.match((await smalti(["fsck", "--home", writer.host.home])).stderr, /has no state/);
+    await flipByte(trail, (await stat(trail)).size - 3, 1);
+    await refuses(/epochs is damaged.*too few other writers/s);
+    await rm(state, { recursive: true });
+    await rename(`${state}.old`, state);
+    await goesOnAfterLosing();
+    await goesOnAfterLosing("state");
+  });
+
+  test("damage in an earlier epoch's records does not cut off the log", async () => {
+    const log = dataOf(writer, "log/00000000.log");
+    await writer.end();
+    const { size } = await stat(log);
+    await flipByte(log, 30, 1);
+    await story.lose([writer]);
+    await signs(writer);
+    assert.ok((await stat(log)).size >= size);
+    await writer.end();
+    await flipByte(log, 30, 1);
+    await goesOnAfterLosing("state");
+  });
+
+  test("a state of an earlier epoch is refused, and the advice works", async () => {
+    const state = dataOf(writer, "state");
+    await writer.end();
+    await cp(state, `${state}.old`, { recursive: true });
+    await writer.start();
+    await story.work();
+    await story.endEpoch();
+    await story.work();
+    await writer.end();
+    await rm(state, { recursive: true });
+    await rename(`${state}.old`, state);
+    await refuses(/is of epoch 2, but the log has reached epoch 3; move the directory away/);
+    await goesOnAfterLosing("state");
+  });
+
   test("it ends the next epoch, and a new reader gets the whole past from it", async () => {
     await story.endEpoch();
     await story.work();
@@ -134,6 +183,25 @@ describe("a sole writer loses its state after the first epoch", () => {
   });
 });
 
+for (const epochs of [0, 1])
+  test(`after a rebuilding in epoch ${epochs}, more batches verify than one answer bridges`, async () => {
+    const net = await startTuned({ writers: 1, readers: 1, logLevel: "info" }, () => "");
+    try {
+      const [story, writer, reader] = [new Story(net), net.host("w0"), net.host("r0")];
+      if (epochs > 0) await story.endEpoch();
+      await reader.end();
+      const far = (await writer.status()).commit + limits.syncCommitsMax + 100;
+      while ((await writer.status()).commit < far) await appendVia(writer, "more");
+      const { messages } = await writer.status();
+      await writer.end();
+      await story.lose([writer]);
+      await reader.start();
+      await until(async () => (await reader.status()).messages === messages, 30_000, "it follows");
+    } finally {
+      await net.stop();
+    }
+  });
+
 describe("four writers lose their states after the algorithm changed", () => {
   let story: Story;
 
@@ -151,6 +219,15 @@ describe("four writers lose their states after the algorithm changed", () => {
     await story.work();
     for (const writer of net.writers) await story.isAllAt(writer);
     await noEvidence(net);
+  });
+
+  test("one without its trail recovers from the others", async () => {
+    const victim = story.net.host("w1");
+    await story.lose([victim], ["state", "epochs"]);
+    await until(() => /has no trail of epoch 1/.test(victim.log), 30_000, "it says why");
+    await story.work();
+    await story.isAllAt(victim);
+    await signs(victim);
   });
 
   test("one that lost its guard too does not sign on its own word", async () => {

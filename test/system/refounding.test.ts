@@ -212,6 +212,12 @@ describe("a network that is refounded although its committee is alive", () => {
     await net.host("w1").end("SIGKILL");
     await net.host("w1").start();
     assert.match((await net.host("w1").status()).note ?? "", stopped);
+    // Nor after it lost its state, with nobody to tell it again.
+    await Promise.all([anew.host.end(), net.host("w1").end()]);
+    await rm(join(net.host("w1").host.home, "data", "state"), { recursive: true });
+    await net.host("w1").start();
+    assert.match((await net.host("w1").status()).note ?? "", stopped);
+    await anew.host.start();
     // The administrators choose the old committee.
     await anew.host.end("SIGKILL");
     await rm(join(anew.host.host.home, "data"), { recursive: true });

@@ -203,20 +203,21 @@ export async function markEntered(
   await replaceFile(join(directory, `${nameOf(of)}entered`), text);
 }
 
+/** Returns the last epoch of a group with such a mark; 0 if there is none. */
+export async function lastEntered(directory: string, { group }: EpochOf): Promise<number> {
+  return (await readdir(directory)).reduce((last, name) => {
+    const [, of, epoch] = /^epoch-([0-9a-f]{16})-(\d{1,9})-entered$/.exec(name) ?? [];
+    return of === group.slice(0, 16) ? Math.max(last, Number(epoch)) : last;
+  }, 0);
+}
+
 /**
  * Returns the URLs of the writers beside which this host signed last. If it lost its data, the writers of the genesis
  * may all be gone.
  */
-export async function writersMet(
-  directory: string,
-  { group }: EpochOf,
-): Promise<readonly string[]> {
-  const marks = (await readdir(directory)).flatMap((name) => {
-    const [, of, epoch] = /^epoch-([0-9a-f]{16})-(\d{1,9})-entered$/.exec(name) ?? [];
-    return of === group.slice(0, 16) ? [{ name, epoch: Number(epoch) }] : [];
-  });
-  const [newest] = marks.sort((a, b) => b.epoch - a.epoch);
-  if (newest === undefined) return [];
-  const text = await readFile(join(directory, newest.name), "utf8");
+export async function writersMet(directory: string, of: EpochOf): Promise<readonly string[]> {
+  const epoch = await lastEntered(directory, of);
+  if (epoch === 0) return [];
+  const text = await readFile(join(directory, `${nameOf({ ...of, epoch })}entered`), "utf8");
   return text.split("\n").filter((url) => /^https?:/.test(url) && URL.canParse(url));
 }

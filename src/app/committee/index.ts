@@ -8,6 +8,7 @@ export {
   hasEntered,
   hasMovedOn,
   keysNamedBy,
+  lastEntered,
   markEntered,
   type RoleKeys,
   writersMet,

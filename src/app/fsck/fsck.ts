@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { type Digest, equalBytes, limits, readBigEndian } from "../../core/base/index.ts";
 import { append, emptyFrontier, rootOf } from "../../core/crypto/index.ts";
@@ -77,6 +78,12 @@ async function checked(
     throw new StorageError(
       "STORAGE_OLD_FORMAT",
       `${home.dataDirectory} is of an earlier release: start the host once, which migrates it, then stop it and check again`,
+    );
+  const names = await readdir(home.dataDirectory).catch((): string[] => []);
+  if (names.includes("log") && !names.includes("state"))
+    throw new StorageError(
+      "STORAGE_STATE_CORRUPT",
+      `${home.dataDirectory} has no state: start the host, which rebuilds it, then stop it and check again`,
     );
   const state = await outside.openState(join(home.dataDirectory, "state"));
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, options.blobs).catch(

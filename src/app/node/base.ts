@@ -5,6 +5,7 @@ import type { Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import { type LoadedKey, loadKeyFile, lockIdentity, readSaved } from "../../io/files/index.ts";
 import { SodiumVerifier } from "../../io/signatures/index.ts";
+import { lastEntered } from "../committee/index.ts";
 import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { ConfigError, parseGenesis } from "../genesis/index.ts";
 import { OwnRegisters } from "../register-service/index.ts";
@@ -114,7 +115,6 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
   const about = { chosen, verifier, role: config.role, nodeKey: nodeKey.publicKey };
   let stage: Stage | undefined;
   const guardName = (state: HostStore["state"]): string => {
-    checkRole({ ...about, state }, { isJoining });
     stage = stageOf({ ...about, state });
     return guardNameOf(stage.network);
   };
@@ -142,7 +142,8 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
   if (stage === undefined) throw new CodedError("INTERNAL", "the stage is chosen with the store");
   const { store } = opened;
   onStore(store);
-  if (await hasRebuilt(base, store, chosen)) return openStage(base, { before: store, onStore });
+  if (await rebuild(base, store, chosen)) return openStage(base, { before: store, onStore });
+  checkRole({ ...about, state: store.state }, { isJoining });
   const { newest } = stage;
   const named = unfinishedTransfer(store.state);
   if (named !== undefined) {
@@ -152,21 +153,21 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
   return openStage(base, { before: store, onStore });
 }
 
-/** Rebuilds a state that was lost after the first epoch, if the disk has all that it takes. */
-async function hasRebuilt(
-  { verifier, log }: Base,
-  store: HostStore,
-  network: Network,
-): Promise<boolean> {
-  const rebuilt = await rebuildState(store, { network, verifier });
-  if (rebuilt?.ok === true)
-    log.info({ epoch: rebuilt.value }, "rebuilt the state up to the beginning of this epoch");
-  else if (rebuilt !== undefined)
-    log.warn(
-      { reason: rebuilt.error.detail },
-      "cannot rebuild the state from this disk; fetching it from other hosts",
-    );
-  return rebuilt?.ok === true;
+/** Rebuilds a state that was lost after the first epoch, and says how that went. Returns whether it did. */
+async function rebuild(base: Base, store: HostStore, network: Network): Promise<boolean> {
+  const { verifier, log, config, home, nodeKey } = base;
+  if (store.stage !== undefined) return false;
+  const epoch = await lastEntered(home.keysDirectory, network);
+  const rebuilt = await rebuildState(store, {
+    ...{ network, verifier, directory: home.dataDirectory },
+    writer: config.role === "writer" ? { nodeKey: nodeKey.publicKey, epoch } : undefined,
+    onBegin: (epoch) => log.info({ epoch }, "the state is missing: rebuilding it"),
+  });
+  if (rebuilt?.ok === true) return true;
+  const reason = rebuilt?.error.detail ?? `${home.dataDirectory} has no trail of epoch ${epoch}`;
+  if (rebuilt !== undefined || epoch > 0)
+    log.warn({ reason }, "cannot rebuild the state from this disk; fetching it from other hosts");
+  return false;
 }
 
 /** Brings data of an earlier release up to date. */

@@ -18,7 +18,7 @@ import {
 } from "../committee/index.ts";
 import { Supervisor } from "../pace/index.ts";
 import { ApprovalDesk, type Desk, FetchDesk, WaitingDesk, Ways } from "../publishing/index.ts";
-import { GarbageCollector, Scrubber, Upkeep } from "../retention/index.ts";
+import { certificateCopier, GarbageCollector, Scrubber, Upkeep } from "../retention/index.ts";
 import { JointKeyDesk, JointSigner } from "../signing/index.ts";
 import { contestIn, isAt, isPassed, stageIn } from "../store/index.ts";
 import { type Base, openStage, type Stores } from "./base.ts";
@@ -149,6 +149,7 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
   const running = new Supervisor();
   running.add(
     { start: (signal) => signal.addEventListener("abort", () => leave(of), { once: true }) },
+    certificateCopier(of),
     ...of.services,
     { start: () => content.goOn() },
     ...[mirrors, snapshots, refounding, collector, upkeep, scrubber, new ShareKeeper(of), signer],

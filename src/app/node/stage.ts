@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
 import type { Home } from "../config/index.ts";
 import { ConfigError } from "../genesis/index.ts";
-import { newestKnown, type StageOf } from "../store/index.ts";
+import { newestKnown, type StageOf, trailName } from "../store/index.ts";
 
 /**
  * Checks the configured role: a writer must be, have been or have asked to become a member of the committee, and a
@@ -26,7 +26,7 @@ export async function checkFirstRole(
       () => true,
       () => false,
     );
-  if (await isThere(join(dataDirectory, "state"))) return;
+  for (const name of ["state", trailName]) if (await isThere(join(dataDirectory, name))) return;
   checkRoleIn(of.network, { ...of, isJoining: await isThere(joinFile) });
 }
 

@@ -1,3 +1,4 @@
+export { certificateCopier } from "./certificate-copier.ts";
 export type { CollectionReport } from "./collector.ts";
 export { GarbageCollector } from "./collector.ts";
 export { Content } from "./content.ts";

@@ -265,7 +265,7 @@ export class BatchArchive {
 }
 
 /** Returns the index in a key of {@link logKeys.batch} or {@link logKeys.certificate}. */
-function indexOf(key: string): number {
+export function indexOf(key: string): number {
   return Number.parseInt(key.slice(key.indexOf("/") + 1), 16);
 }
 

@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { concatBytes, equalBytes } from "../../core/base/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
-import { keySpaces } from "../../core/mirror/index.ts";
+import { keySpaces, stateKeys } from "../../core/mirror/index.ts";
 import {
   type FileSystem,
   type Position,
@@ -26,15 +26,15 @@ export interface Entered extends StoredStage {
 export interface Trail {
   /** Oldest first. The stage of the genesis begins with the log, and is not among them. */
   readonly entered: readonly Entered[];
-  /** Key in the state store → hop. */
-  readonly hops: ReadonlyMap<string, Uint8Array>;
+  /** Entries of the state store that the order does not determine: hops, a contest, and decisions on contests. */
+  readonly entries: ReadonlyMap<string, Uint8Array>;
 }
 
-/** `entered`: position, stage. `hop`: length of its key in one byte, key, hop. `void` cancels all records before it. */
-const types = { entered: 1, hop: 2, void: 3 } as const;
+/** `entered`: position, stage. `entry`: length of the key in one byte, key, value; an empty value removes it. `void` cancels all records before it. */
+const types = { entered: 1, entry: 2, void: 3 } as const;
 const beginning = positionOf(undefined);
 const positionLength = positionBytes(beginning).length;
-const none: Trail = { entered: [], hops: new Map() };
+const none: Trail = { entered: [], entries: new Map() };
 
 type Row = readonly [type: number, bytes: Uint8Array];
 
@@ -42,6 +42,9 @@ type Row = readonly [type: number, bytes: Uint8Array];
 export class EpochTrail {
   readonly #files: FileSystem;
   readonly #directory: string;
+  #known: Trail | undefined;
+  /** How far the log is known to be durable. */
+  #end = beginning;
 
   constructor(files: FileSystem, dataDirectory: string) {
     this.#files = files;
@@ -50,6 +53,11 @@ export class EpochTrail {
 
   /** Returns what is stored. Throws STORAGE_*. */
   async read(): Promise<Trail> {
+    this.#known ??= await this.#load();
+    return this.#known;
+  }
+
+  async #load(): Promise<Trail> {
     const names = await this.#files.readdir(this.#directory).catch((error: unknown) => {
       if ((error as { code?: unknown }).code === "ENOENT") return [];
       throw this.#failure(error);
@@ -67,17 +75,20 @@ export class EpochTrail {
   ): Promise<void> {
     const rows = missingRows(await this.read(), { network, from, state });
     if (rows.length === 0) return;
-    await this.#with((log) => {
+    this.#known = await this.#with(async (log) => {
       for (const [type, bytes] of rows) log.append(type, bytes);
-      return log.sync();
+      await log.sync();
+      return trailIn(log);
     });
   }
 
   async #with<T>(work: (log: RecordLog) => Promise<T>): Promise<T> {
     try {
-      const options = { directory: this.#directory, durable: beginning, files: this.#files };
+      const options = { directory: this.#directory, durable: this.#end, files: this.#files };
       const log = await openRecordLog(options);
-      return await work(log).finally(() => log.close());
+      const result = await work(log).finally(() => log.close());
+      this.#end = log.end;
+      return result;
     } catch (error) {
       throw this.#failure(error);
     }
@@ -92,22 +103,22 @@ export class EpochTrail {
 
 async function trailIn(log: RecordLog): Promise<Trail> {
   let entered: Entered[] = [];
-  const hops = new Map<string, Uint8Array>();
+  const entries = new Map<string, Uint8Array>();
   for await (const { type, bytes } of log.scan(beginning)) {
     if (type === types.entered) {
       entered.push({ ...stageOfBytes(bytes.subarray(positionLength)), from: positionOf(bytes) });
-    } else if (type === types.hop) {
+    } else if (type === types.entry) {
       const end = 1 + (bytes[0] ?? 0);
-      hops.set(Buffer.from(bytes.subarray(1, end)).toString(), bytes.subarray(end));
+      entries.set(Buffer.from(bytes.subarray(1, end)).toString(), bytes.subarray(end));
     } else if (type === types.void) {
       entered = [];
-      hops.clear();
+      entries.clear();
     }
   }
-  return { entered, hops };
+  return { entered, entries: new Map([...entries].filter(([, value]) => value.length > 0)) };
 }
 
-/** Returns the records that make a trail end in `network`. Hops come first, so that each stage has those that lead to it. */
+/** Returns the records that make a trail end in `network`. Entries come first, so that each stage has the hops that lead to it. */
 function missingRows(
   trail: Trail,
   of: { readonly network: Network; readonly from: Position; readonly state: StateStore },
@@ -126,15 +137,18 @@ function missingRows(
     const start = stage === network ? from : firstPosition(state, stage, later[i + 1]);
     return start ? [[types.entered, concatBytes([positionBytes(start), stageBytes(stage)])]] : [];
   });
-  return lineage.length === 1 ? [] : [...missingHops(trail, state), ...entered];
+  return [...changedEntries(trail, state), ...entered];
 }
 
-function* missingHops({ hops }: Trail, state: StateStore): Generator<Row> {
-  for (const [key, wire] of state.range({ start: `${keySpaces.hop}/`, end: `${keySpaces.hop}0` })) {
-    const known = hops.get(key);
-    if (known === undefined || !equalBytes(known, wire))
-      yield [types.hop, concatBytes([Uint8Array.of(key.length), Buffer.from(key), wire])];
-  }
+function* changedEntries({ entries }: Trail, state: StateStore): Generator<Row> {
+  const nothing = new Uint8Array(0);
+  const hops = state.range({ start: `${keySpaces.hop}/`, end: `${keySpaces.hop}0` });
+  const contests = [stateKeys.contested, stateKeys.decided].map(
+    (key) => [key, state.get(key) ?? nothing] as const,
+  );
+  for (const [key, value] of [...hops, ...contests])
+    if (!equalBytes(entries.get(key) ?? nothing, value))
+      yield [types.entry, concatBytes([Uint8Array.of(key.length), Buffer.from(key), value])];
 }
 
 /** Returns the first log position that the batches of an ended stage need; `undefined` if the log has none of them. */

@@ -28,9 +28,10 @@ import {
   StorageError,
 } from "../../io/ports/index.ts";
 import { BatchArchive } from "./batch-archive.ts";
+import { CertificateCopies } from "./certificate-copies.ts";
 import { type Before, dropHistory } from "./drop-history.ts";
 import { stagesOf, successorWrites } from "./epoch-end.ts";
-import { EpochTrail } from "./epoch-trail.ts";
+import type { EpochTrail } from "./epoch-trail.ts";
 import { fractionWrites } from "./fraction-writes.ts";
 import { readJoin, writeJoin } from "./join-file.ts";
 import { logKeys } from "./keys.ts";
@@ -48,9 +49,11 @@ export type Question = Extract<HostEffect, { type: "serve-records" | "serve-rang
 /** Marker file that a storage error leaves in the data directory. */
 export const failedMarker = "STORAGE_FAILED";
 
-/** Returns the log position up to which everything was durable once. */
-export function durableEnd(state: StateStore): Position {
-  return positionOf(state.get(logKeys.logEnd));
+/** Returns the log position up to which everything was durable once. Without a state, the trail knows of one. */
+export async function durableEnd(state: StateStore, trail: EpochTrail): Promise<Position> {
+  const stored = state.get(logKeys.logEnd);
+  const last = stored === undefined ? (await trail.read()).entered.at(-1) : undefined;
+  return last?.from ?? positionOf(stored);
 }
 
 /** Everything a host has on disk: the log, the guard, the state store and the blobs. */
@@ -61,6 +64,7 @@ export class HostStore {
   readonly past: PastBatches;
   readonly snapshots: SnapshotFiles;
   readonly trail: EpochTrail;
+  readonly copies: CertificateCopies;
   /** For reading. Records are added by {@link append}. */
   readonly log: RecordLog;
   /** The last batch that the log had at the restart. Until it is executed, the state may be far behind the content. */
@@ -99,7 +103,8 @@ export class HostStore {
     this.log = parts.log;
     this.past = new PastBatches(parts.state, parts.files, parts.directory);
     this.snapshots = new SnapshotFiles(parts.files, parts.directory);
-    this.trail = new EpochTrail(parts.files, parts.directory);
+    this.trail = parts.trail;
+    this.copies = new CertificateCopies(parts.state, parts.files, parts.directory);
     this.batches = new BatchArchive(parts.state, parts.log, this.past);
     this.#index = new LogIndex(parts.state);
     this.#guardFile = parts.guardFile;
@@ -255,10 +260,10 @@ export class HostStore {
     await this.state.flushed();
     await this.#guardFile.close();
     await this.past.close();
-    const { state, blobs } = this;
+    const { state, blobs, log, trail } = this;
     const [keysDirectory = this.#directory] = this.#joinDirectories;
     const where = { directory: this.#directory, keysDirectory, files: this.#files };
-    return { ...where, state, blobs, log: this.log };
+    return { ...where, state, blobs, log, trail };
   }
 
   async close(): Promise<void> {
@@ -296,6 +301,7 @@ export class HostStore {
     this.#guard = { ...this.#guard, joined };
     // One of the places may lack it: the disk was replaced, or an earlier release wrote only one.
     if (joined !== undefined) await writeJoin(this.#files, this.#joinDirectories, joined);
+    await this.copies.restore(network);
     this.#protocol = network.consensus;
     this.batches.use(stagesOf(network));
     this.#index.inEpoch(network.epoch);
@@ -329,7 +335,8 @@ export class HostStore {
     const records: LogRecord[] = [];
     let last = executed;
     for await (const logged of this.log.scan(positionOf(this.state.get(logKeys.replayFrom)))) {
-      const record = readable(protocol.readRecord(logged.type, logged.bytes));
+      const record = this.#readable(protocol.readRecord(logged.type, logged.bytes));
+      if (record === undefined) break;
       const { batch, ...part } = record;
       const isExecuted = batch !== undefined && batch.index <= executed;
       if (batch !== undefined && !isExecuted) {
@@ -343,6 +350,19 @@ export class HostStore {
     }
     this.recoveredUntil = last;
     return records;
+  }
+
+  /**
+   * Unwraps a decoded record. Its checksum holds, so this program wrote it. If the state was lost, it may be of a later
+   * epoch with another algorithm: a follower stops reading there, and asks others. A writer's log is damaged.
+   */
+  #readable(result: Result<LogRecord>): LogRecord | undefined {
+    if (result.ok) return result.value;
+    if (!this.#isWriter) return undefined;
+    throw new StorageError(
+      "STORAGE_LOG_CORRUPT",
+      `a record of the log cannot be decoded: ${result.error.detail}`,
+    );
   }
 
   /** The group and epoch that the data belong to; `undefined` for an empty directory. */
@@ -362,12 +382,7 @@ export class HostStore {
         "STORAGE_BEFORE_SPLIT",
         `${this.#directory} is empty, but this group began with a split: copy the data directory of another member, without guard* and joined-split, and start again; in a group with f = 0 this host then serves, but can never sign again`,
       );
-    if (stage === undefined) this.state.write([[logKeys.group, stageBytes(network)]]);
-    if (stage === undefined || isAt(stage, network)) {
-      const { state } = this;
-      await this.trail.enter(network, { from: positionOf(state.get(logKeys.began)), state });
-      return "stays";
-    }
+    if (stage === undefined || isAt(stage, network)) return this.#stayIn(network);
     const parent = network.parent?.network;
     if (parent === undefined || !isAt(stage, parent))
       throw new StorageError(
@@ -375,6 +390,20 @@ export class HostStore {
         `${this.#directory} has the data of another network than the one in ${genesisFile}; use another directory ([store] dir), or the genesis of that network`,
       );
     return this.#moveTo(network, parent);
+  }
+
+  async #stayIn(network: Network): Promise<"stays"> {
+    const { state, stage } = this;
+    const last = (await this.trail.read()).entered.at(-1);
+    // Going on would void the trail, with which this state can be rebuilt.
+    if (stage !== undefined && last?.group === stage.group && last.epoch > stage.epoch)
+      throw new StorageError(
+        "STORAGE_STATE_CORRUPT",
+        `${join(this.#directory, "state")} is of epoch ${stage.epoch}, but the log has reached epoch ${last.epoch}; move the directory away, and the host will rebuild it`,
+      );
+    await this.trail.enter(network, { from: positionOf(state.get(logKeys.began)), state });
+    if (stage === undefined) state.write([[logKeys.group, stageBytes(network)]]);
+    return "stays";
   }
 
   async #moveTo(network: Network, parent: Network): Promise<"enters" | "returns"> {
@@ -426,15 +455,5 @@ export interface StoreParts {
   readonly state: StateStore;
   readonly blobs: BlobStore;
   readonly log: RecordLog;
-}
-
-/**
- * Unwraps a decoded record. Its checksum holds, so this program wrote it: if it does not decode, the log is damaged.
- */
-function readable<T>(result: Result<T>): T {
-  if (result.ok) return result.value;
-  throw new StorageError(
-    "STORAGE_LOG_CORRUPT",
-    `a record of the log cannot be decoded: ${result.error.detail}`,
-  );
+  readonly trail: EpochTrail;
 }

@@ -1,12 +1,8 @@
 import { defined } from "../../core/base/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
 import { type LogRecord, type Protocol, recordKey } from "../../core/consensus/index.ts";
-import {
-  type Position,
-  type RecordLog,
-  type StateStore,
-  StorageError,
-} from "../../io/ports/index.ts";
+import type { Position, RecordLog, StateStore } from "../../io/ports/index.ts";
+import { asFarAsReadable } from "./as-far-as-readable.ts";
 import { batchEntry, batchEntryOf } from "./batch-entry.ts";
 import { stagesOf } from "./epoch-end.ts";
 import type { Entered } from "./epoch-trail.ts";
@@ -49,15 +45,6 @@ export async function indexHistory(
 }
 
 const lastBefore = ({ parent }: Network): number => parent?.at.commit.index ?? 0;
-
-/** History may be dropped or damaged. Other hosts have it then, and the present epoch does not need it. */
-async function asFarAsReadable(indexing: Promise<void>): Promise<void> {
-  try {
-    await indexing;
-  } catch (error) {
-    if (!(error instanceof StorageError) || error.code !== "STORAGE_LOG_CORRUPT") throw error;
-  }
-}
 
 async function paced(state: StateStore, index: number): Promise<void> {
   if (index % batchesAtOnce === 0) await state.flushed();

@@ -10,6 +10,7 @@ export {
 } from "./contested.ts";
 export { dataFormat, formatOf, migrateData } from "./data-format.ts";
 export { hopsIn, keepHop } from "./epoch-end.ts";
+export { trailName } from "./epoch-trail.ts";
 export { HostStore, type Question } from "./host-store.ts";
 export { keepSplit, splitsIn } from "./kept-splits.ts";
 export { diskWith, type HostStoreParts, openHostStore, reopenHostStore } from "./open-store.ts";

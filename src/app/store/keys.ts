@@ -28,6 +28,8 @@ export const logKeys = {
   transfer: "meta/transfer",
   /** Set while the state is rewound to the beginning of an epoch. Until that is done, the data are unusable. */
   rewinding: "meta/rewinding",
+  /** Set after the state was lost, until the certificates are restored from their copies. */
+  restoring: "meta/restoring",
   /** The last batch before a gap. Some batches between it and the snapshot with which this host began are missing. */
   past: "meta/past",
   /** Like `logEnd`, for the log of the batches before that snapshot. */

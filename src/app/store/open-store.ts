@@ -14,7 +14,8 @@ import {
   openRecordLog,
   openStateStore,
 } from "../../io/storage/index.ts";
-import { trailName } from "./epoch-trail.ts";
+import { copiesName } from "./certificate-copies.ts";
+import { EpochTrail, trailName } from "./epoch-trail.ts";
 import { durableEnd, failedMarker, HostStore, type StoreParts } from "./host-store.ts";
 
 /** How the parts of a data directory are opened and removed. */
@@ -84,16 +85,17 @@ async function open(
   // Without its log the state proves nothing, and its positions would point to records that are yet to be written.
   const isLogThere = (await files.readdir(join(directory, "log")).catch(() => [])).length > 0;
   if (!isLogThere)
-    for (const name of [trailName, "state"]) await on.removeAll(join(directory, name));
+    for (const name of [trailName, copiesName, "state"]) await on.removeAll(join(directory, name));
   const state = await on.openState(stateDirectory);
   const opened: { close(): Promise<void> }[] = [state];
   try {
-    const durable = durableEnd(state);
+    const trail = new EpochTrail(files, directory);
+    const durable = await durableEnd(state, trail);
     const log = await openRecordLog({ directory: join(directory, "log"), durable, files });
     opened.unshift(log);
     const blobs = await on.openBlobs(join(directory, "blobs"), state);
     opened.unshift(blobs);
-    const parts = { directory, keysDirectory, files, state, blobs, log };
+    const parts = { directory, keysDirectory, files, state, blobs, log, trail };
     return await openWithGuard(parts, guardName(state));
   } catch (error) {
     // Node 26 ends a process that forgets an open file. The first error is the one to tell.

@@ -1,15 +1,22 @@
-import { bigEndian, defined, fail, ok, type Result } from "../../core/base/index.ts";
-import { epochOf, lineageOf } from "../../core/committee/index.ts";
-import { encodeState, type MirrorState, stateKeys } from "../../core/mirror/index.ts";
+import { join } from "node:path";
+import {
+  bigEndian,
+  defined,
+  fail,
+  ok,
+  type PublicKey,
+  type Result,
+} from "../../core/base/index.ts";
+import { epochOf, lineageOf, type Network } from "../../core/committee/index.ts";
+import { encodeState, keySpaces, type MirrorState, stateKeys } from "../../core/mirror/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import { BlobError, type StateStore, StorageError } from "../../io/ports/index.ts";
 import { inNewestEpoch, stagesOf } from "./epoch-end.ts";
-import type { Trail } from "./epoch-trail.ts";
+import { type Trail, trailName } from "./epoch-trail.ts";
 import { executeAgain, wayTo } from "./execute-again.ts";
 import type { HostStore } from "./host-store.ts";
 import { indexHistory } from "./index-history.ts";
 import { logKeys } from "./keys.ts";
-import { isBefore } from "./positions.ts";
 import { removeKeys } from "./remove-keys.ts";
 import {
   type NamedSnapshot,
@@ -20,32 +27,54 @@ import {
 } from "./state-transfer.ts";
 import { stageBytes } from "./stored-stage.ts";
 
+/** A host whose state may be lost. `network` is that of its genesis. */
+interface Rebuilder extends Trust {
+  readonly directory: string;
+  /** If it is configured as a writer: its key, and the last epoch in which it signed, as its keys directory says. */
+  readonly writer: { readonly nodeKey: PublicKey; readonly epoch: number } | undefined;
+  readonly onBegin?: (epoch: number) => void;
+}
+
 /**
- * Rebuilds a state that was lost after the first epoch, from the host's own disk. Afterwards the data end where the
- * host's last epoch began. The host enters that epoch again with its log and its guard, as after any restart.
+ * Prepares a state that was lost, from the host's own disk. In the first epoch, the log does the rest. After it, the
+ * data then end where the host's last epoch began, and the host enters that again with its log and its guard.
  *
- * Returns that epoch, or `undefined` if there is nothing to rebuild. The state is bound to a stage only by the last
+ * Returns that epoch; `undefined` in the first one, and if the state is there. It is bound to a stage only by the last
  * write, so after a crash all this runs again. Fault: INCOMPLETE, after which the state is empty. Throws STORAGE_*.
  */
 export async function rebuildState(
   store: HostStore,
-  trust: Trust,
+  of: Rebuilder,
 ): Promise<Result<number> | undefined> {
   if (store.stage !== undefined) return undefined;
   const trail = await store.trail.read();
   const last = trail.entered.at(-1);
-  if (last?.group !== trust.network.group || last.epoch === 0) return undefined;
-  const network = epochOf(inNewestEpoch(hopsOf(trail), trust), last.epoch);
+  store.state.write([[logKeys.restoring, new Uint8Array(1)]]);
+  if (last === undefined)
+    store.state.write([...trail.entries].filter(([key]) => !key.startsWith(`${keySpaces.hop}/`)));
+  if (last?.group !== of.network.group || last.epoch === 0) return undefined;
+  of.onBegin?.(last.epoch);
+  const network = epochOf(inNewestEpoch(hopsOf(trail), of), last.epoch);
   const rebuilt =
-    network === undefined || isBefore(store.log.end, last.from)
-      ? fail("INCOMPLETE", `the log or the hops end before epoch ${last.epoch}`)
-      : await rebuild(store, { ...trust, network }, trail).catch(asFault);
-  if (!rebuilt.ok) await clear(store.state);
-  return rebuilt;
+    network === undefined || last.epoch < (of.writer?.epoch ?? 0)
+      ? fail("INCOMPLETE", `${join(of.directory, trailName)} is damaged, or an old copy`)
+      : await rebuild(store, { ...of, network }, trail).catch(asFault);
+  if (rebuilt.ok) return rebuilt;
+  await clear(store.state);
+  if (!isIndispensable(network ?? of.network, of.writer?.nodeKey)) return rebuilt;
+  // Following others would void the trail, and what is missing may only be on a disk that is not mounted.
+  throw new StorageError(
+    "STORAGE_STATE_CORRUPT",
+    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: put back what is missing, or the old state; to start without ever signing again, remove ${join(of.directory, trailName)}`,
+  );
 }
 
-function hopsOf({ hops }: Trail): Pick<StateStore, "range"> {
-  const sorted = [...hops].sort(([a], [b]) => (a < b ? -1 : 1));
+function isIndispensable({ writers, quorum }: Network, key: PublicKey | undefined): boolean {
+  return writers.length <= quorum && writers.some(({ nodeKey }) => nodeKey === key);
+}
+
+function hopsOf({ entries }: Trail): Pick<StateStore, "range"> {
+  const sorted = [...entries].sort(([a], [b]) => (a < b ? -1 : 1));
   return { range: ({ start, end }) => sorted.filter(([key]) => key >= start && key < end) };
 }
 
@@ -59,16 +88,16 @@ function asFault(error: unknown): Result<never> {
 
 async function rebuild(store: HostStore, trust: Trust, trail: Trail): Promise<Result<number>> {
   const { network } = trust;
-  const { at, network: before } = defined(network.parent, "it is not the first epoch");
+  const { network: before } = defined(network.parent, "it is not the first epoch");
   store.batches.use(stagesOf(network));
   const gap = await indexHistory(store, network, trail.entered);
   const kept = await wholeSnapshots(store.snapshots, network.epoch);
   const ended = await reachEnd(store, trust, kept);
   if (ended === undefined)
     return fail("INCOMPLETE", `no snapshot and no batches here lead to epoch ${network.epoch}`);
-  store.state.write(trail.hops, snapshotWrites(kept, network.epoch), [
+  // No checkpoint is restored: clients would get an old state as the newest.
+  store.state.write(trail.entries, snapshotWrites(kept, network.epoch), [
     [stateKeys.mirror, encodeState(ended)],
-    [stateKeys.checkpoint(at.size), Buffer.from(at.note)],
     [stateKeys.begun, bigEndian(ended.height, 6)],
     [logKeys.past, gap === undefined ? undefined : bigEndian(gap, 6)],
     [logKeys.rewinding, undefined],
