@@ -147,11 +147,7 @@ const near = [
     ["recipes", "blob-store", "cold-files"],
   ],
   [/\/registers?\//, ["register-server", "register-attacks", "register-desk", "registers"]],
-  [/store\/host-store/, ["host-store", "guard-file", "record-log", "system/lost-state"]],
-  [
-    /store\/(rebuild|epoch-trail|index-history)/,
-    ["epoch-trail", "system/lost-state", "system/refounding"],
-  ],
+  [/store\/(rebuild|epoch-trail|index-history)/, ["epoch-trail", "epochs"]],
   [
     /store\/(state-transfer|rewind|execute-again|fraction)/,
     ["state-transfer", "refounding", "epochs"],
@@ -243,9 +239,7 @@ async function byTests(file = "") {
   const played = unitFiles("dist/test/sim");
   const [, names] = near.find(([place]) => place.test(file)) ?? [undefined, []];
   const first = names.flatMap((name) =>
-    name.startsWith("system/")
-      ? [join(work, "dist/test", `${name}.test.js`)]
-      : [...all, ...played].filter((path) => path.endsWith(`/${name}.test.js`)),
+    [...all, ...played].filter((path) => path.endsWith(`/${name}.test.js`)),
   );
   const rest = all.filter((path) => !first.includes(path));
   for (const path of first) {

@@ -184,8 +184,9 @@ export class EpochHost implements EpochNode {
           )
         : await reopenHostStore(before, guardName);
     const { store } = opened;
-    const writer = { nodeKey, epoch: Math.max(0, ...this.entered) };
-    const rebuilder = { network: chosen, verifier, directory: home, writer };
+    const epoch = Math.max(0, ...this.entered);
+    const signed = epoch > 0 ? { epoch, writers: chosen.writers.length } : undefined;
+    const rebuilder = { network: chosen, verifier, directory: home, signed };
     if ((await rebuildState(store, rebuilder))?.ok) return this.#open(store);
     const chosenStage = defined<Stage>(stage, "chosen while it opens");
     const { newest } = chosenStage;

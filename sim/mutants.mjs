@@ -1579,42 +1579,6 @@ export const mutants = [
     says: "a host that went back keeps its trail, and a rebuilt state reads foreign records",
   },
   {
-    file: "app/store/index-history.js",
-    find: "await asFarAsReadable(indexPast(logs, network));",
-    put: "",
-    says: "a rebuilt state lacks the past that was fetched",
-  },
-  {
-    file: "app/store/epoch-trail.js",
-    find: "stage === network ? from : firstPosition(state, stage, later[i + 1])",
-    put: "stage === network ? from : undefined",
-    says: "a rebuilt state lacks epochs that ended under an earlier release",
-  },
-  {
-    file: "app/store/host-store.js",
-    find: "await this.copies.restore(network);",
-    put: "",
-    says: "a rebuilt state has no certificates",
-  },
-  {
-    file: "app/store/host-store.js",
-    find: "last?.from ?? positionOf(stored)",
-    put: "positionOf(stored)",
-    says: "a rebuilt state cuts the log at old damage",
-  },
-  {
-    file: "app/store/rebuild.js",
-    find: "last.epoch < (of.writer?.epoch ?? 0)",
-    put: "false",
-    says: "a rebuilt state trusts a trail that was cut off",
-  },
-  {
-    file: "app/store/epoch-trail.js",
-    find: "[...hops, ...contests]",
-    put: "hops",
-    says: "a rebuilt state forgets a contest",
-  },
-  {
     file: "app/store/rewind.js",
     find: "if (!isBegun && !isBeyond(store, next))",
     put: "if (!isBegun)",

@@ -122,6 +122,9 @@ describe("a sole writer loses its state after the first epoch", () => {
     assert.match((await smalti(["fsck", "--home", writer.host.home])).stderr, /has no state/);
     await flipByte(trail, (await stat(trail)).size - 3, 1);
     await refuses(/epochs is damaged.*too few other writers/s);
+    await rm(dataOf(writer, "epochs"), { recursive: true });
+    await refuses(/epochs is damaged, missing or old.*too few other writers/s);
+    assert.match((await smalti(["fsck", "--home", writer.host.home])).stderr, /has no state/);
     await rm(state, { recursive: true });
     await rename(`${state}.old`, state);
     await goesOnAfterLosing();
@@ -152,7 +155,7 @@ describe("a sole writer loses its state after the first epoch", () => {
     await writer.end();
     await rm(state, { recursive: true });
     await rename(`${state}.old`, state);
-    await refuses(/is of epoch 2, but the log has reached epoch 3; move the directory away/);
+    await refuses(/older than the log, which has entered epoch 3 since; move the directory away/);
     await goesOnAfterLosing("state");
   });
 
@@ -223,9 +226,21 @@ describe("four writers lose their states after the algorithm changed", () => {
 
   test("one without its trail recovers from the others", async () => {
     const victim = story.net.host("w1");
-    await story.lose([victim], ["state", "epochs"]);
-    await until(() => /has no trail of epoch 1/.test(victim.log), 30_000, "it says why");
+    const state = dataOf(victim, "state");
+    await victim.end();
+    await rename(state, `${state}.old`);
+    await story.lose([victim], ["epochs"]);
+    await until(() => /epochs is damaged, missing/.test(victim.log), 30_000, "it says why");
     await story.work();
+    await story.isAllAt(victim);
+    await signs(victim);
+    // The old state no longer fits the log.
+    await victim.end();
+    await rm(state, { recursive: true });
+    await rename(`${state}.old`, state);
+    const { stderr } = await smalti(["start", "--home", victim.host.home]);
+    assert.match(stderr, /is older than the log/);
+    await story.lose([victim]);
     await story.isAllAt(victim);
     await signs(victim);
   });

@@ -13,7 +13,7 @@ import { stallMs } from "../http/index.ts";
 import { blobsOf, outside } from "../node/index.ts";
 import { LargeContent } from "../replication/index.ts";
 import { decodeKept, Holdings, isKept, type Kept, walkTrees } from "../retention/index.ts";
-import { Archive, formatOf, type PinnedTrees } from "../store/index.ts";
+import { Archive, formatOf, type PinnedTrees, stageIn } from "../store/index.ts";
 import { openLog } from "../telemetry/index.ts";
 
 /** Data that do not match the log. */
@@ -80,11 +80,8 @@ async function checked(
       `${home.dataDirectory} is of an earlier release: start the host once, which migrates it, then stop it and check again`,
     );
   const names = await readdir(home.dataDirectory).catch((): string[] => []);
-  if (names.includes("log") && !names.includes("state"))
-    throw new StorageError(
-      "STORAGE_STATE_CORRUPT",
-      `${home.dataDirectory} has no state: start the host, which rebuilds it, then stop it and check again`,
-    );
+  const hasRun = names.includes("log");
+  if (hasRun && !names.includes("state")) throw withoutState(home);
   const state = await outside.openState(join(home.dataDirectory, "state"));
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, options.blobs).catch(
     async (error: unknown) => {
@@ -93,6 +90,7 @@ async function checked(
     },
   );
   try {
+    if (hasRun && stageIn(state) === undefined) throw withoutState(home);
     const archive = new Archive(state);
     const problems: FsckProblem[] = [];
     const note: Note = (problem) => problems.push({ ...problem, isRepaired: false });
@@ -122,6 +120,13 @@ async function checked(
     await blobs.close();
     await state.close();
   }
+}
+
+function withoutState({ dataDirectory }: Home): StorageError {
+  return new StorageError(
+    "STORAGE_STATE_CORRUPT",
+    `${dataDirectory} has no state: start the host, which rebuilds it, then stop it and check again`,
+  );
 }
 
 /** Checks that the leaves below the newest checkpoint yield its root. Returns their number. */

@@ -5,7 +5,7 @@ import type { Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import { type LoadedKey, loadKeyFile, lockIdentity, readSaved } from "../../io/files/index.ts";
 import { SodiumVerifier } from "../../io/signatures/index.ts";
-import { lastEntered } from "../committee/index.ts";
+import { lastEntered, writersMet } from "../committee/index.ts";
 import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { ConfigError, parseGenesis } from "../genesis/index.ts";
 import { OwnRegisters } from "../register-service/index.ts";
@@ -155,19 +155,21 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
 
 /** Rebuilds a state that was lost after the first epoch, and says how that went. Returns whether it did. */
 async function rebuild(base: Base, store: HostStore, network: Network): Promise<boolean> {
-  const { verifier, log, config, home, nodeKey } = base;
+  const { verifier, log, config, home } = base;
   if (store.stage !== undefined) return false;
-  const epoch = await lastEntered(home.keysDirectory, network);
+  const epoch = config.role === "writer" ? await lastEntered(home.keysDirectory, network) : 0;
+  const writers = 1 + (await writersMet(home.keysDirectory, network)).length;
   const rebuilt = await rebuildState(store, {
     ...{ network, verifier, directory: home.dataDirectory },
-    writer: config.role === "writer" ? { nodeKey: nodeKey.publicKey, epoch } : undefined,
+    signed: epoch > 0 ? { epoch, writers } : undefined,
     onBegin: (epoch) => log.info({ epoch }, "the state is missing: rebuilding it"),
   });
-  if (rebuilt?.ok === true) return true;
-  const reason = rebuilt?.error.detail ?? `${home.dataDirectory} has no trail of epoch ${epoch}`;
-  if (rebuilt !== undefined || epoch > 0)
-    log.warn({ reason }, "cannot rebuild the state from this disk; fetching it from other hosts");
-  return false;
+  if (rebuilt?.ok === false)
+    log.warn(
+      { reason: rebuilt.error.detail },
+      "cannot rebuild the state from this disk; fetching it from other hosts",
+    );
+  return rebuilt?.ok === true;
 }
 
 /** Brings data of an earlier release up to date. */

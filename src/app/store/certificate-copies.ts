@@ -8,7 +8,13 @@ import {
   toHex,
 } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
-import type { FileSystem, Position, RecordLog, StateStore } from "../../io/ports/index.ts";
+import {
+  type FileSystem,
+  type Position,
+  type RecordLog,
+  type StateStore,
+  StorageError,
+} from "../../io/ports/index.ts";
 import { openRecordLog } from "../../io/storage/index.ts";
 import { asFarAsReadable } from "./as-far-as-readable.ts";
 import { indexOf } from "./batch-archive.ts";
@@ -61,7 +67,10 @@ export class CertificateCopies {
       while (this.#appendNext(this.#open, network)) await this.#open.log.sync();
     } catch (error) {
       await this.close();
-      throw error;
+      if (!(error instanceof StorageError) || error.code !== "STORAGE_LOG_CORRUPT") throw error;
+      // The next call copies everything again.
+      for (const name of (await this.#files.readdir(this.#directory)).toSorted().reverse())
+        await this.#files.unlink(join(this.#directory, name));
     }
   }
 

@@ -37,7 +37,7 @@ import { readJoin, writeJoin } from "./join-file.ts";
 import { logKeys } from "./keys.ts";
 import { LogIndex } from "./log-index.ts";
 import { PastBatches } from "./past-batches.ts";
-import { positionBytes, positionOf } from "./positions.ts";
+import { isBefore, positionBytes, positionOf } from "./positions.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
 import { type EndedState, endedState } from "./state-transfer.ts";
 import { isAt, type StoredStage, stageBytes, stageIn } from "./stored-stage.ts";
@@ -380,7 +380,7 @@ export class HostStore {
     if (stage === undefined && network.parent !== undefined)
       throw new StorageError(
         "STORAGE_BEFORE_SPLIT",
-        `${this.#directory} is empty, but this group began with a split: copy the data directory of another member, without guard* and joined-split, and start again; in a group with f = 0 this host then serves, but can never sign again`,
+        `${this.#directory} has no state, but this group began with a split: put the old state back, or copy the data directory of another member, without guard* and joined-split, and start again; in a group with f = 0 this host then serves, but can never sign again`,
       );
     if (stage === undefined || isAt(stage, network)) return this.#stayIn(network);
     const parent = network.parent?.network;
@@ -395,13 +395,15 @@ export class HostStore {
   async #stayIn(network: Network): Promise<"stays"> {
     const { state, stage } = this;
     const last = (await this.trail.read()).entered.at(-1);
-    // Going on would void the trail, with which this state can be rebuilt.
-    if (stage !== undefined && last?.group === stage.group && last.epoch > stage.epoch)
+    const from = positionOf(state.get(logKeys.began));
+    const isBehind = last?.group === network.group && isBefore(from, last.from);
+    // An old state that was put back does not fit the log. Going on would void the trail, with which it can be rebuilt.
+    if (stage !== undefined && isBehind)
       throw new StorageError(
         "STORAGE_STATE_CORRUPT",
-        `${join(this.#directory, "state")} is of epoch ${stage.epoch}, but the log has reached epoch ${last.epoch}; move the directory away, and the host will rebuild it`,
+        `${join(this.#directory, "state")} is older than the log, which has entered epoch ${last.epoch} since; move the directory away, and the host will rebuild it`,
       );
-    await this.trail.enter(network, { from: positionOf(state.get(logKeys.began)), state });
+    await this.trail.enter(network, { from, state });
     if (stage === undefined) state.write([[logKeys.group, stageBytes(network)]]);
     return "stays";
   }

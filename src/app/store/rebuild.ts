@@ -1,13 +1,6 @@
 import { join } from "node:path";
-import {
-  bigEndian,
-  defined,
-  fail,
-  ok,
-  type PublicKey,
-  type Result,
-} from "../../core/base/index.ts";
-import { epochOf, lineageOf, type Network } from "../../core/committee/index.ts";
+import { bigEndian, defined, fail, ok, type Result } from "../../core/base/index.ts";
+import { epochOf, lineageOf } from "../../core/committee/index.ts";
 import { encodeState, keySpaces, type MirrorState, stateKeys } from "../../core/mirror/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import { BlobError, type StateStore, StorageError } from "../../io/ports/index.ts";
@@ -27,11 +20,14 @@ import {
 } from "./state-transfer.ts";
 import { stageBytes } from "./stored-stage.ts";
 
+/** In a smaller committee, the others are no quorum. */
+const writersToRecover = 3;
+
 /** A host whose state may be lost. `network` is that of its genesis. */
 interface Rebuilder extends Trust {
   readonly directory: string;
-  /** If it is configured as a writer: its key, and the last epoch in which it signed, as its keys directory says. */
-  readonly writer: { readonly nodeKey: PublicKey; readonly epoch: number } | undefined;
+  /** The last epoch in which it signed and its number of writers, as the keys directory says; `undefined` in the first. */
+  readonly signed: { readonly epoch: number; readonly writers: number } | undefined;
   readonly onBegin?: (epoch: number) => void;
 }
 
@@ -48,29 +44,33 @@ export async function rebuildState(
 ): Promise<Result<number> | undefined> {
   if (store.stage !== undefined) return undefined;
   const trail = await store.trail.read();
-  const last = trail.entered.at(-1);
-  store.state.write([[logKeys.restoring, new Uint8Array(1)]]);
-  if (last === undefined)
-    store.state.write([...trail.entries].filter(([key]) => !key.startsWith(`${keySpaces.hop}/`)));
-  if (last?.group !== of.network.group || last.epoch === 0) return undefined;
-  of.onBegin?.(last.epoch);
-  const network = epochOf(inNewestEpoch(hopsOf(trail), of), last.epoch);
-  const rebuilt =
-    network === undefined || last.epoch < (of.writer?.epoch ?? 0)
-      ? fail("INCOMPLETE", `${join(of.directory, trailName)} is damaged, or an old copy`)
-      : await rebuild(store, { ...of, network }, trail).catch(asFault);
-  if (rebuilt.ok) return rebuilt;
+  const contests = [...trail.entries].filter(([key]) => !key.startsWith(`${keySpaces.hop}/`));
+  store.state.write(contests, [[logKeys.restoring, new Uint8Array(1)]]);
+  const isEmpty = store.log.end.segment === 0 && store.log.end.offset === 0;
+  const rebuilt = isEmpty && trail.entered.length === 0 ? undefined : await along(trail, store, of);
+  if (rebuilt?.ok !== false) return rebuilt;
   await clear(store.state);
-  if (!isIndispensable(network ?? of.network, of.writer?.nodeKey)) return rebuilt;
-  // Following others would void the trail, and what is missing may only be on a disk that is not mounted.
+  if (of.signed === undefined || of.signed.writers >= writersToRecover) return rebuilt;
+  // Following others would void the trail and the guard, and what is missing may be on a disk that is not mounted.
   throw new StorageError(
     "STORAGE_STATE_CORRUPT",
-    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: put back what is missing, or the old state; to start without ever signing again, remove ${join(of.directory, trailName)}`,
+    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: put back what is missing, or replace the new state by the old one; to start without ever signing again, move ${join(of.directory, "log")} away`,
   );
 }
 
-function isIndispensable({ writers, quorum }: Network, key: PublicKey | undefined): boolean {
-  return writers.length <= quorum && writers.some(({ nodeKey }) => nodeKey === key);
+async function along(
+  trail: Trail,
+  store: HostStore,
+  of: Rebuilder,
+): Promise<Result<number> | undefined> {
+  const last = trail.entered.at(-1);
+  const epoch = last?.group === of.network.group ? last.epoch : 0;
+  const network = epochOf(inNewestEpoch(hopsOf(trail), of), epoch);
+  if (network === undefined || epoch < (of.signed?.epoch ?? 0))
+    return fail("INCOMPLETE", `${join(of.directory, trailName)} is damaged, missing or old`);
+  if (epoch === 0) return undefined;
+  of.onBegin?.(epoch);
+  return rebuild(store, { ...of, network }, trail).catch(asFault);
 }
 
 function hopsOf({ entries }: Trail): Pick<StateStore, "range"> {
