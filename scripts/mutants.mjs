@@ -78,6 +78,7 @@ function worldsOf(file = "") {
     )
   )
     return [{ epochs: true }, {}];
+  if (/host-store/.test(file)) return [{}, {}, { epochs: true }];
   return [{}];
 }
 

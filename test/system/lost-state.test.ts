@@ -14,6 +14,13 @@ const textAt = async ({ http }: HostProcess, path: string): Promise<string> =>
 const signs = (host: HostProcess): Promise<void> =>
   until(async () => (await host.status()).isSigning === true, 30_000, "it signs again");
 
+/** Starts a stopped host, which must refuse. */
+async function refuses({ host }: HostProcess, why: RegExp): Promise<void> {
+  const { code, stderr } = await smalti(["start", "--home", host.home], { killAfterMs: 30_000 });
+  assert.equal(code, 8, stderr);
+  assert.match(stderr, why);
+}
+
 /** A network, and everything that it acknowledged. */
 class Story {
   readonly net: Net;
@@ -108,22 +115,15 @@ describe("a sole writer loses its state after the first epoch", () => {
     await goesOnAfterLosing("state");
   });
 
-  /** Starts the stopped writer, which must refuse. */
-  async function refuses(why: RegExp): Promise<void> {
-    const { code, stderr } = await smalti(["start", "--home", writer.host.home]);
-    assert.equal(code, 8, stderr);
-    assert.match(stderr, why);
-  }
-
   test("with a damaged trail it refuses, and the old state still serves", async () => {
     await writer.end();
     const [state, trail] = [dataOf(writer, "state"), dataOf(writer, "epochs/00000000.log")];
     await rename(state, `${state}.old`);
     assert.match((await smalti(["fsck", "--home", writer.host.home])).stderr, /has no state/);
     await flipByte(trail, (await stat(trail)).size - 3, 1);
-    await refuses(/epochs is damaged.*too few other writers/s);
+    await refuses(writer, /epochs is damaged.*too few other writers/s);
     await rm(dataOf(writer, "epochs"), { recursive: true });
-    await refuses(/epochs is damaged, missing or old.*too few other writers/s);
+    await refuses(writer, /epochs is damaged, missing or old.*too few other writers/s);
     assert.match((await smalti(["fsck", "--home", writer.host.home])).stderr, /has no state/);
     await rm(state, { recursive: true });
     await rename(`${state}.old`, state);
@@ -155,7 +155,10 @@ describe("a sole writer loses its state after the first epoch", () => {
     await writer.end();
     await rm(state, { recursive: true });
     await rename(`${state}.old`, state);
-    await refuses(/older than the log, which has entered epoch 3 since; move the directory away/);
+    await refuses(
+      writer,
+      /older than the log, which has entered epoch 3 since; move the directory away/,
+    );
     await goesOnAfterLosing("state");
   });
 
@@ -238,8 +241,7 @@ describe("four writers lose their states after the algorithm changed", () => {
     await victim.end();
     await rm(state, { recursive: true });
     await rename(`${state}.old`, state);
-    const { stderr } = await smalti(["start", "--home", victim.host.home]);
-    assert.match(stderr, /is older than the log/);
+    await refuses(victim, /is older than the log/);
     await story.lose([victim]);
     await story.isAllAt(victim);
     await signs(victim);
