@@ -249,7 +249,7 @@ export const mutants = [
   },
   {
     file: "app/store/host-store.js",
-    find: "await this.log.sync();\n        if (this.#joinChanged",
+    find: "await this.#log.sync();\n        if (this.#joinChanged",
     put: "if (this.#joinChanged",
     says: "only the guard is synced",
   },

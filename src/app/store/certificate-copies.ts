@@ -1,12 +1,5 @@
 import { join } from "node:path";
-import {
-  bigEndian,
-  concatBytes,
-  defined,
-  fromHex,
-  readBigEndian,
-  toHex,
-} from "../../core/base/index.ts";
+import { bigEndian, concatBytes, fromHex, readBigEndian, toHex } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import {
   type FileSystem,
@@ -18,14 +11,14 @@ import {
 import { openRecordLog } from "../../io/storage/index.ts";
 import { asFarAsReadable } from "./as-far-as-readable.ts";
 import { indexOf } from "./batch-archive.ts";
-import { stagesOf } from "./epoch-end.ts";
+import { protocolAt, stagesOf } from "./epoch-end.ts";
 import { logKeys } from "./keys.ts";
 import { positionOf } from "./positions.ts";
 
 /** Name of the directory. */
 export const copiesName = "certificates";
 
-/** Least batches between two copies. An answer to a follower bridges many more. */
+/** Copies are at least this many batches apart. One answer to a follower covers many more. */
 const apart = 50;
 /** Opening reads the last two segments. */
 const segmentBytes = 4 << 20;
@@ -87,8 +80,7 @@ export class CertificateCopies {
       const index = indexOf(key);
       if (index < to.newest + apart) continue;
       stages ??= stagesOf(network);
-      const stage = stages.find(({ last }) => index <= last);
-      const chain = defined(stage, "the last stage has no end").protocol.genesisDigest;
+      const chain = protocolAt(stages, index).genesisDigest;
       to.log.append(layout.type, concatBytes([fromHex(chain), bigEndian(index, 6), bytes]));
       to.newest = index;
     }

@@ -1,4 +1,4 @@
-import { assert, equalBytes } from "../../core/base/index.ts";
+import { assert, defined, equalBytes } from "../../core/base/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
 import { inclusionProof, rootOf } from "../../core/crypto/index.ts";
 import { encodeState, keySpaces, padded, stateKeys } from "../../core/mirror/index.ts";
@@ -107,4 +107,13 @@ export function stagesOf(
     last: lineage[i + 1]?.parent?.at.commit.index ?? Number.POSITIVE_INFINITY,
     protocol,
   }));
+}
+
+/** Returns the protocol that reads the batch at an index. */
+export function protocolAt(
+  stages: ReturnType<typeof stagesOf>,
+  index: number,
+): Network["consensus"] {
+  const stage = stages.find(({ last }) => index <= last);
+  return defined(stage, "the last stage has no end").protocol;
 }

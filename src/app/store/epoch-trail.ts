@@ -30,7 +30,10 @@ export interface Trail {
   readonly entries: ReadonlyMap<string, Uint8Array>;
 }
 
-/** `entered`: position, stage. `entry`: length of the key in one byte, key, value; an empty value removes it. `void` cancels all records before it. */
+/**
+ * Record types. `entered` has a position and a stage. `entry` has the length of a key in one byte, the key and its value;
+ * an empty value removes the key. `void` cancels all records before it.
+ */
 const types = { entered: 1, entry: 2, void: 3 } as const;
 const beginning = positionOf(undefined);
 const positionLength = positionBytes(beginning).length;
@@ -118,7 +121,10 @@ async function trailIn(log: RecordLog): Promise<Trail> {
   return { entered, entries: new Map([...entries].filter(([, value]) => value.length > 0)) };
 }
 
-/** Returns the records that make a trail end in `network`. Entries come first, so that each stage has the hops that lead to it. */
+/**
+ * Returns the records that make a trail end in `network`. Entries come first, so that each stage has the hops that lead
+ * to it.
+ */
 function missingRows(
   trail: Trail,
   of: { readonly network: Network; readonly from: Position; readonly state: StateStore },

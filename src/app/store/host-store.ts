@@ -65,10 +65,8 @@ export class HostStore {
   readonly snapshots: SnapshotFiles;
   readonly trail: EpochTrail;
   readonly copies: CertificateCopies;
-  /** For reading. Records are added by {@link append}. */
-  readonly log: RecordLog;
-  /** The last batch that the log had at the restart. Until it is executed, the state may be far behind the content. */
-  recoveredUntil = 0;
+  readonly #log: RecordLog;
+  #recoveredUntil = 0;
   #ended: EndedState | undefined;
   readonly #index: LogIndex;
   #protocol: Protocol | undefined;
@@ -100,7 +98,7 @@ export class HostStore {
     this.#isMarked = parts.isMarked;
     this.state = parts.state;
     this.blobs = parts.blobs;
-    this.log = parts.log;
+    this.#log = parts.log;
     this.past = new PastBatches(parts.state, parts.files, parts.directory);
     this.snapshots = new SnapshotFiles(parts.files, parts.directory);
     this.trail = parts.trail;
@@ -135,7 +133,7 @@ export class HostStore {
   }
 
   #appendLog(record: LogRecord): void {
-    this.#index.add(record, this.log.append(record.type, record.bytes));
+    this.#index.add(record, this.#log.append(record.type, record.bytes));
     this.batches.logged(record.bytes.length);
   }
 
@@ -151,7 +149,7 @@ export class HostStore {
    * ever.
    */
   async sync(): Promise<void> {
-    await this.log.sync();
+    await this.#log.sync();
     if (this.#joinChanged && this.#guard.joined !== undefined) {
       await writeJoin(this.#files, this.#joinDirectories, this.#guard.joined);
       this.#joinChanged = false;
@@ -204,12 +202,12 @@ export class HostStore {
     const executed = state.commit.index;
     const needed = this.#isAway ? 0 : horizon;
     const entries = this.#index.take({ executed, horizon: needed, isServing: this.#isWriter });
-    const from = this.#index.replayFrom(this.log.end);
+    const from = this.#index.replayFrom(this.#log.end);
     this.state.write(entries, ...writes, [
       // Encoded when the store commits, not in every turn.
       [stateKeys.mirror, () => encodeState(state)],
       [logKeys.replayFrom, positionBytes(from)],
-      [logKeys.logEnd, positionBytes(this.log.end)],
+      [logKeys.logEnd, positionBytes(this.#log.end)],
     ]);
   }
 
@@ -245,37 +243,47 @@ export class HostStore {
 
   async #read(name: RecordName): Promise<Uint8Array | undefined> {
     const position = this.#index.positionOf(name);
-    return position && (await this.log.read(position)).bytes;
+    return position && (await this.#log.read(position)).bytes;
   }
 
   /** Drops the history before an epoch. A quorum must store the state with which that epoch began. */
   async forget(before: Before): Promise<void> {
-    await dropHistory({ state: this.state, log: this.log }, before);
+    await dropHistory({ state: this.state, log: this.#log }, before);
   }
 
   /** Returns the open parts, for the store of another epoch. This object must not be used afterwards. */
   async release(): Promise<StoreParts> {
     // The next epoch reads from the end of the log, so everything before must be durable.
-    await this.log.sync();
+    await this.#log.sync();
     await this.state.flushed();
     await this.#guardFile.close();
     await this.past.close();
-    const { state, blobs, log, trail } = this;
+    const { state, blobs, trail } = this;
     const [keysDirectory = this.#directory] = this.#joinDirectories;
     const where = { directory: this.#directory, keysDirectory, files: this.#files };
-    return { ...where, state, blobs, log, trail };
+    return { ...where, state, blobs, trail, log: this.#log };
   }
 
   async close(): Promise<void> {
     try {
       await this.state.flushed();
     } finally {
-      for (const part of [this.log, this.#guardFile, this.past, this.blobs, this.state])
+      for (const part of [this.#log, this.#guardFile, this.past, this.blobs, this.state])
         await part.close();
     }
   }
 
   // ── restart ──
+
+  /** The log, for reading. Only {@link append} adds records. */
+  get log(): Pick<RecordLog, "end" | "scan"> {
+    return this.#log;
+  }
+
+  /** The last batch that the log had at the restart. Until it is executed, the state may be far behind the content. */
+  get recoveredUntil(): number {
+    return this.#recoveredUntil;
+  }
 
   /** Restores what a restart needs: the log from the horizon or the first batch not executed, whichever is older. */
   async recover(
@@ -334,7 +342,7 @@ export class HostStore {
   async #readLog(protocol: Protocol, executed: number): Promise<readonly LogRecord[]> {
     const records: LogRecord[] = [];
     let last = executed;
-    for await (const logged of this.log.scan(positionOf(this.state.get(logKeys.replayFrom)))) {
+    for await (const logged of this.#log.scan(positionOf(this.state.get(logKeys.replayFrom)))) {
       const record = this.#readable(protocol.readRecord(logged.type, logged.bytes));
       if (record === undefined) break;
       const { batch, ...part } = record;
@@ -348,7 +356,7 @@ export class HostStore {
       this.#index.add(isExecuted ? part : record, logged.position);
       records.push(record);
     }
-    this.recoveredUntil = last;
+    this.#recoveredUntil = last;
     return records;
   }
 
@@ -433,7 +441,7 @@ export class HostStore {
     // Each write fills one of the guard's two slots.
     await this.#writeGuard();
     await this.#writeGuard();
-    const from = this.log.end;
+    const from = this.#log.end;
     await this.trail.enter(network, { from, state: this.state });
     return from;
   }

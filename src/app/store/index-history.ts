@@ -1,10 +1,9 @@
-import { defined } from "../../core/base/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
 import { type LogRecord, type Protocol, recordKey } from "../../core/consensus/index.ts";
 import type { Position, RecordLog, StateStore } from "../../io/ports/index.ts";
 import { asFarAsReadable } from "./as-far-as-readable.ts";
 import { batchEntry, batchEntryOf } from "./batch-entry.ts";
-import { stagesOf } from "./epoch-end.ts";
+import { protocolAt, stagesOf } from "./epoch-end.ts";
 import type { Entered } from "./epoch-trail.ts";
 import { LogIndex } from "./log-index.ts";
 import type { PastBatches } from "./past-batches.ts";
@@ -16,7 +15,7 @@ const batchesAtOnce = 4096;
 
 interface Logs {
   readonly state: StateStore;
-  readonly log: RecordLog;
+  readonly log: Pick<RecordLog, "scan">;
   readonly past: PastBatches;
 }
 
@@ -58,7 +57,7 @@ function firstGap(state: StateStore, after: number, last: number): number | unde
 
 /** Yields the records between two positions. Those that the protocol cannot read are of another stage. */
 async function* recordsIn(
-  log: RecordLog,
+  log: Logs["log"],
   of: { readonly from: Position; readonly until: Position; readonly protocol: () => Protocol },
 ): AsyncGenerator<{ readonly record: LogRecord; readonly position: Position }> {
   for await (const { type, bytes, position } of log.scan(of.from)) {
@@ -101,16 +100,10 @@ async function indexPast({ state, past }: Logs, network: Network): Promise<void>
   const parts = new Map<string, Position>();
   const missingAfter = (index: number): number => (firstGap(state, index, last) ?? last) + 1;
   let next = missingAfter(0);
-  const protocol = (): Protocol =>
-    defined(
-      stages.find((one) => next <= one.last),
-      "the last stage has no end",
-    ).protocol;
+  const protocol = (): Protocol => protocolAt(stages, next);
   const logged = recordsIn(log, { from: positionOf(undefined), until: log.end, protocol });
-  for await (const {
-    record: { name, batch },
-    position,
-  } of logged) {
+  for await (const { record, position } of logged) {
+    const { name, batch } = record;
     if (next > last) return;
     if (name !== undefined) parts.set(recordKey(name), position);
     if (batch === undefined) continue;

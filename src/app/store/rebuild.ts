@@ -47,7 +47,8 @@ export async function rebuildState(
   const contests = [...trail.entries].filter(([key]) => !key.startsWith(`${keySpaces.hop}/`));
   store.state.write(contests, [[logKeys.restoring, new Uint8Array(1)]]);
   const isEmpty = store.log.end.segment === 0 && store.log.end.offset === 0;
-  const rebuilt = isEmpty && trail.entered.length === 0 ? undefined : await along(trail, store, of);
+  const rebuilt =
+    isEmpty && trail.entered.length === 0 ? undefined : await rebuildAlong(trail, store, of);
   if (rebuilt?.ok !== false) return rebuilt;
   await clear(store.state);
   if (of.signed === undefined || of.signed.writers >= writersToRecover) return rebuilt;
@@ -58,7 +59,8 @@ export async function rebuildState(
   );
 }
 
-async function along(
+/** Rebuilds up to the last epoch of the trail. The first epoch needs nothing but the log. */
+async function rebuildAlong(
   trail: Trail,
   store: HostStore,
   of: Rebuilder,
