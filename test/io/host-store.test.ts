@@ -4,8 +4,9 @@ import { planOf, SimBlobStore, SimDisk, SimStateStore, World } from "../../sim/i
 import { type HostStore, keepSplit, openHostStore, splitsIn } from "../../src/app/store/index.ts";
 import { Author, Digest, limits, Prng } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
+import { encodeCommit } from "../../src/core/dag/commit.ts";
 import { nameOf } from "../../src/core/dag/index.ts";
-import { blockRecord } from "../../src/core/dag/records.ts";
+import { blockRecord, commitRecord } from "../../src/core/dag/records.ts";
 import { type HostRecovery, initialState } from "../../src/core/replica/index.ts";
 import { createGuard } from "../../src/io/files/index.ts";
 import { type OpenFile, StorageError } from "../../src/io/ports/index.ts";
@@ -218,6 +219,18 @@ describe("recovery of what a host has signed", () => {
     await state.flushed();
     const { found } = await opened();
     assert.deepEqual([found.guard.place, found.maySign], [8, true]);
+  });
+
+  test("after a restart, the store knows how far its log is ahead of the state", async () => {
+    const { store } = await opened();
+    const [block] = fullRounds(configOf(ruleOf("three", 4, 1)), 1)[0] ?? [];
+    assert.ok(block !== undefined);
+    const prev = network.consensus.genesisDigest;
+    const commit = { index: 1, prev, leader: block.ref, blocks: [block.ref], tsMs: 1 };
+    for (const record of [blockRecord(block), commitRecord(commit, encodeCommit(commit))])
+      store.append({ type: "log", record });
+    await store.sync();
+    assert.deepEqual([store.recoveredUntil, (await opened()).store.recoveredUntil], [0, 1]);
   });
 
   test("the store serves blocks of any age, also after restarts", async () => {
