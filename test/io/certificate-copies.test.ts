@@ -46,7 +46,7 @@ test("damaged copies are made again", async () => {
   await run(first, [50], { bytes: 5 << 20 });
   await run(first, [100]);
   assert.ok(disk.rot("certificates/00000000", new Prng(1)));
-  await run(first, []);
+  await assert.rejects(run(first, []), { code: "STORAGE_LOG_CORRUPT" });
   await run(first, []);
   assert.deepEqual(await restored(first), ["50:0", "100:0"]);
 });

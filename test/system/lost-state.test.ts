@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { cp, readdir, rename, rm, stat } from "node:fs/promises";
+import { cp, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { limits } from "../../src/core/base/index.ts";
@@ -232,6 +232,10 @@ describe("four writers lose their states after the algorithm changed", () => {
     const state = dataOf(victim, "state");
     await victim.end();
     await rename(state, `${state}.old`);
+    // As release 72dbc73 leaves it: the mark beside the keys is empty.
+    const keys = join(victim.host.home, "config", "keys");
+    for (const name of await readdir(keys))
+      if (name.endsWith("-entered")) await writeFile(join(keys, name), "");
     await story.lose([victim], ["epochs"]);
     await until(() => /epochs is damaged, missing/.test(victim.log), 30_000, "it says why");
     await story.work();

@@ -191,24 +191,36 @@ export async function hasMovedOn(
 }
 
 /**
- * Writes that mark, with the URLs of the other writers of the epoch. It must be durable before anything is signed in the
- * epoch.
+ * Writes that mark, with the number of the epoch's writers and the URLs of the other ones. It must be durable before
+ * anything is signed in the epoch.
  */
 export async function markEntered(
   directory: string,
   of: EpochOf,
   others: readonly string[] = [],
 ): Promise<void> {
-  const text = others.map((url) => `${url}\n`).join("");
+  const text = [others.length + 1, ...others].map((line) => `${line}\n`).join("");
   await replaceFile(join(directory, `${nameOf(of)}entered`), text);
 }
 
-/** Returns the last epoch of a group with such a mark; 0 if there is none. */
-export async function lastEntered(directory: string, { group }: EpochOf): Promise<number> {
-  return (await readdir(directory)).reduce((last, name) => {
-    const [, of, epoch] = /^epoch-([0-9a-f]{16})-(\d{1,9})-entered$/.exec(name) ?? [];
-    return of === group.slice(0, 16) ? Math.max(last, Number(epoch)) : last;
+/** What such a mark says. An earlier release did not note the number of writers. */
+interface Mark {
+  readonly epoch: number;
+  readonly writers: number | undefined;
+  readonly others: readonly string[];
+}
+
+/** Returns the mark of the last epoch of a group in which this host signed; `undefined` if there is none. */
+export async function lastMark(directory: string, of: EpochOf): Promise<Mark | undefined> {
+  const epoch = (await readdir(directory)).reduce((last, name) => {
+    const [, group, number] = /^epoch-([0-9a-f]{16})-(\d{1,9})-entered$/.exec(name) ?? [];
+    return group === of.group.slice(0, 16) ? Math.max(last, Number(number)) : last;
   }, 0);
+  if (epoch === 0) return undefined;
+  const text = await readFile(join(directory, `${nameOf({ ...of, epoch })}entered`), "utf8");
+  const writers = /^\d+(?=\n)/.exec(text)?.[0];
+  const others = text.split("\n").filter((url) => /^https?:/.test(url) && URL.canParse(url));
+  return { epoch, writers: writers === undefined ? undefined : Number(writers), others };
 }
 
 /**
@@ -216,8 +228,5 @@ export async function lastEntered(directory: string, { group }: EpochOf): Promis
  * may all be gone.
  */
 export async function writersMet(directory: string, of: EpochOf): Promise<readonly string[]> {
-  const epoch = await lastEntered(directory, of);
-  if (epoch === 0) return [];
-  const text = await readFile(join(directory, `${nameOf({ ...of, epoch })}entered`), "utf8");
-  return text.split("\n").filter((url) => /^https?:/.test(url) && URL.canParse(url));
+  return (await lastMark(directory, of))?.others ?? [];
 }

@@ -8,7 +8,7 @@ export {
   hasEntered,
   hasMovedOn,
   keysNamedBy,
-  lastEntered,
+  lastMark,
   markEntered,
   type RoleKeys,
   writersMet,

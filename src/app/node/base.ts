@@ -5,7 +5,7 @@ import type { Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import { type LoadedKey, loadKeyFile, lockIdentity, readSaved } from "../../io/files/index.ts";
 import { SodiumVerifier } from "../../io/signatures/index.ts";
-import { lastEntered, writersMet } from "../committee/index.ts";
+import { lastMark } from "../committee/index.ts";
 import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { ConfigError, parseGenesis } from "../genesis/index.ts";
 import { OwnRegisters } from "../register-service/index.ts";
@@ -157,11 +157,9 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
 async function rebuild(base: Base, store: HostStore, network: Network): Promise<boolean> {
   const { verifier, log, config, home } = base;
   if (store.stage !== undefined) return false;
-  const epoch = config.role === "writer" ? await lastEntered(home.keysDirectory, network) : 0;
-  const writers = 1 + (await writersMet(home.keysDirectory, network)).length;
   const rebuilt = await rebuildState(store, {
     ...{ network, verifier, directory: home.dataDirectory },
-    signed: epoch > 0 ? { epoch, writers } : undefined,
+    signed: config.role === "writer" ? await lastMark(home.keysDirectory, network) : undefined,
     onBegin: (epoch) => log.info({ epoch }, "the state is missing: rebuilding it"),
   });
   if (rebuilt?.ok === false)

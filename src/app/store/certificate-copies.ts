@@ -60,11 +60,16 @@ export class CertificateCopies {
       while (this.#appendNext(this.#open, network)) await this.#open.log.sync();
     } catch (error) {
       await this.close();
-      if (!(error instanceof StorageError) || error.code !== "STORAGE_LOG_CORRUPT") throw error;
-      // The next call copies everything again.
-      for (const name of (await this.#files.readdir(this.#directory)).toSorted().reverse())
-        await this.#files.unlink(join(this.#directory, name));
+      if (error instanceof StorageError && error.code === "STORAGE_LOG_CORRUPT")
+        await this.#discard();
+      throw error;
     }
+  }
+
+  /** Removes all copies, newest first. The next update copies what the state has. */
+  async #discard(): Promise<void> {
+    for (const name of (await this.#files.readdir(this.#directory)).toSorted().reverse())
+      await this.#files.unlink(join(this.#directory, name));
   }
 
   #stored(from: number): Iterable<readonly [string, Uint8Array]> {

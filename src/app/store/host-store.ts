@@ -404,7 +404,8 @@ export class HostStore {
     const { state, stage } = this;
     const last = (await this.trail.read()).entered.at(-1);
     const from = positionOf(state.get(logKeys.began));
-    const isBehind = last?.group === network.group && isBefore(from, last.from);
+    const isBehind =
+      last?.group === network.group && (last.epoch > network.epoch || isBefore(from, last.from));
     // An old state that was put back does not fit the log. Going on would void the trail, with which it can be rebuilt.
     if (stage !== undefined && isBehind)
       throw new StorageError(

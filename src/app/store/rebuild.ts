@@ -27,7 +27,7 @@ const writersToRecover = 3;
 interface Rebuilder extends Trust {
   readonly directory: string;
   /** The last epoch in which it signed and its number of writers, as the keys directory says; `undefined` in the first. */
-  readonly signed: { readonly epoch: number; readonly writers: number } | undefined;
+  readonly signed: { readonly epoch: number; readonly writers: number | undefined } | undefined;
   readonly onBegin?: (epoch: number) => void;
 }
 
@@ -51,12 +51,18 @@ export async function rebuildState(
     isEmpty && trail.entered.length === 0 ? undefined : await rebuildAlong(trail, store, of);
   if (rebuilt?.ok !== false) return rebuilt;
   await clear(store.state);
-  if (of.signed === undefined || of.signed.writers >= writersToRecover) return rebuilt;
+  if (mayFollowOthers(trail, of)) return rebuilt;
   // Following others would void the trail and the guard, and what is missing may be on a disk that is not mounted.
   throw new StorageError(
     "STORAGE_STATE_CORRUPT",
-    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: put back what is missing, or replace the new state by the old one; to start without ever signing again, move ${join(of.directory, "log")} away`,
+    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: put back what is missing, or replace the new state by the old one; to start without ever signing again, move ${of.directory} away`,
   );
+}
+
+/** False for a host that still belongs to a committee too small to recover from. */
+function mayFollowOthers({ entered }: Trail, { signed }: Rebuilder): boolean {
+  if (signed?.writers === undefined || signed.writers >= writersToRecover) return true;
+  return (entered.at(-1)?.epoch ?? 0) > signed.epoch;
 }
 
 /** Rebuilds up to the last epoch of the trail. The first epoch needs nothing but the log. */
