@@ -19,8 +19,11 @@ function host() {
   /** One run of a host, in which it stores certificates of `bytes` bytes, each filled with `fill`. */
   const run = async (network: Network, indexes: number[], { fill = 0, bytes = 1 } = {}) => {
     const copies = new CertificateCopies(state, disk, "/data");
-    state.write(indexes.map((i) => [logKeys.certificate(i), Buffer.alloc(bytes, fill)]));
     await copies.update(network);
+    for (const index of indexes) {
+      state.write([[logKeys.certificate(index), Buffer.alloc(bytes, fill)]]);
+      await copies.update(network);
+    }
     await copies.close();
   };
   const restored = async (network: Network): Promise<string[]> => {
@@ -43,8 +46,8 @@ test("certificates beyond the end of their epoch are not restored", async () => 
 
 test("damaged copies are made again", async () => {
   const { disk, run, restored } = host();
-  await run(first, [50], { bytes: 5 << 20 });
-  await run(first, [100]);
+  // Each fills a segment. Damage in the last one would only be cut off.
+  await run(first, [50, 100], { bytes: 5 << 20 });
   assert.ok(disk.rot("certificates/00000000", new Prng(1)));
   await assert.rejects(run(first, []), { code: "STORAGE_LOG_CORRUPT" });
   await run(first, []);
