@@ -43,6 +43,7 @@ test("a writer looks seldom at an embargo whose publisher has lost the right to 
         ...{ tsMs: 2000, pending: new Map(), policy: { version: 0, publishers } },
         embargoes: new Map([[row.id, embargo]]),
         jointKeys: new Map(),
+        commit: { index: 1 },
       };
       const news = {
         isClosed: false,

@@ -6,9 +6,9 @@ import {
   decodeSeal,
   type Embargo,
   encodeTimeUp,
+  type MirrorState,
   mayWrite,
   messageKinds,
-  missingApprovals,
   type Seal,
   signDealt,
   signShown,
@@ -22,7 +22,9 @@ import { RecentActions, type Service } from "../pace/index.ts";
 import type { Signal } from "../replication/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { blockKeyAmong, eraseOldKeys } from "./epoch-keys.ts";
+import { OncePerCommit } from "./once-per-commit.ts";
 import { OrderClock } from "./order-clock.ts";
+import { isReleaseReady, isSameForReleases } from "./release-retry.ts";
 
 /** Interval at which a word is said again until it is ordered, and longest pause, milliseconds. */
 const [againMs, longestMs] = [2000, 60_000];
@@ -49,6 +51,9 @@ export class ShareKeeper implements Service {
   readonly #of: KeeperParts;
   readonly #clock: OrderClock;
   readonly #said = new RecentActions(againMs, saidMax);
+  readonly #submissions = new OncePerCommit();
+  /** The state in which this host last ordered a batch for a release. */
+  #retriedIn: MirrorState | undefined;
   /** Whether the last look found a word that is not ordered yet. */
   #hasToSay = false;
   /** Whether keys of an earlier epoch were kept for a share. */
@@ -95,8 +100,8 @@ export class ShareKeeper implements Service {
     // What an earlier epoch left open was settled in a later one.
     if (network !== newest) return;
     this.#hasToSay = false;
+    this.#orderBatchIfDue();
     for (const [id, embargo] of role.state.embargoes) {
-      this.#lookAtTime(id, embargo);
       await this.#lookAt([id, embargo], signal).catch((error: unknown) =>
         log.error(
           { embargo: id, reason: String(error) },
@@ -121,7 +126,8 @@ export class ShareKeeper implements Service {
     if (seal === undefined || key === undefined) return;
     const number = 1 + seal.holders.keys.indexOf(key.publicKey);
     const share = seal.shares[number - 1];
-    if (share === undefined) return;
+    // Execution ignores a convicted shareholder, however often it submits.
+    if (share === undefined || seal.liars.has(number)) return;
     const own = { group: network.group, about, epoch, number, share };
     if (phase === "due" && !seal.shown.has(number))
       await this.#say(`show ${id} ${epoch}`, () => signShown(own, key, randomBytes), signal);
@@ -135,47 +141,50 @@ export class ShareKeeper implements Service {
       );
   }
 
-  /** Has something ordered if an embargo waits for that only. */
-  #lookAtTime(id: Digest, embargo: Embargo): void {
+  /**
+   * Orders a message if an embargo needs only another batch: the order's clock stands still in an idle network, and a
+   * release that found no capacity in its batch waits for the next one. A release that is stuck gets one attempt.
+   */
+  #orderBatchIfDue(): void {
     const { network, role } = this.#of;
-    const at = { nowMs: this.#clock.read(role.state.tsMs), quorum: network.quorum };
-    if (
-      waitsForOrder(embargo, role.state, at) &&
-      this.#said.begin(`time ${id} ${embargo.untilMs}`) === "new"
-    )
-      role.order(messageKinds.timeUp, encodeTimeUp(network.epoch));
+    const { state } = role;
+    const nowMs = this.#clock.read(state.tsMs);
+    const embargoes = [...state.embargoes.values()];
+    const hasExpired = embargoes.some(
+      (embargo) =>
+        embargo.phase === "sealed" &&
+        embargo.untilMs <= nowMs &&
+        mayWrite(state.policy, embargo, state.tsMs),
+    );
+    const needsRetry =
+      embargoes.some((embargo) => isReleaseReady(embargo, state, network.quorum)) &&
+      (this.#retriedIn === undefined || !isSameForReleases(this.#retriedIn, state));
+    if (!hasExpired && !needsRetry) return;
+    const name = `time ${embargoes.filter(({ untilMs }) => untilMs <= nowMs).length}`;
+    if (this.#said.begin(name) !== "new") return;
+    if (this.#submit("time", messageKinds.timeUp, encodeTimeUp(network.epoch)))
+      this.#retriedIn = state;
+  }
+
+  /** Returns false if this host cannot submit messages. */
+  #submit(name: string, kind: number, body: Uint8Array): boolean {
+    const { role } = this.#of;
+    return this.#submissions.submit(name, role.state.commit.index, () => role.order(kind, body).ok);
   }
 
   /** Has a word ordered, by this writer or by others. */
   async #say(what: string, word: () => Uint8Array, signal: AbortSignal): Promise<void> {
-    const { network, role } = this.#of;
+    const { network } = this.#of;
     this.#hasToSay = true;
     if (this.#said.begin(what) !== "new") return;
     const body = word();
-    if (role.order(messageKinds.share, body).ok) return;
+    if (this.#submit(what, messageKinds.share, body)) return;
     const headers = { "content-type": "application/octet-stream" };
     const how = { method: "POST", headers, body, patienceMs: againMs, signal } as const;
     await Promise.allSettled(
       network.writers.map(({ http }) => askFields(`${http}/.smalti/v1/shares`, how)),
     );
   }
-}
-
-/**
- * Whether an embargo goes on with the next message, whatever that says: the order's clock stands still in a quiet network,
- * and a release that found no room in its batch waits for another one.
- */
-function waitsForOrder(
-  embargo: Embargo,
-  { policy, pending, tsMs }: Role["state"],
-  { nowMs, quorum }: { readonly nowMs: number; readonly quorum: number },
-): boolean {
-  const { phase, untilMs, awaited } = embargo;
-  if (!mayWrite(policy, embargo, tsMs)) return false;
-  if (phase === "sealed") return untilMs <= nowMs;
-  const release = phase === "open" && awaited !== undefined ? pending.get(awaited) : undefined;
-  if (release === undefined || release.heldBy.size < quorum) return false;
-  return missingApprovals(policy, release, tsMs) === 0;
 }
 
 interface Knows extends Pick<KeeperParts, "network" | "store"> {
