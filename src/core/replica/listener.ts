@@ -118,7 +118,7 @@ export class Listener {
     this.#verifier = verifier;
     this.#network = network;
     this.#config = mirrorConfigOf(network, verifier);
-    this.#state = withoutTrees(state);
+    this.#state = listenerState(state);
     this.#before = this.#state;
   }
 
@@ -191,7 +191,7 @@ export class Listener {
     this.#merge();
     const ordered = orderedBatch(batch);
     const { state, writes, appends } = this.#execute(ordered);
-    this.#state = withoutTrees(state);
+    this.#state = listenerState(state);
     this.#writes = writes;
     const heard: HeardMessages[] = batch.payloads.flatMap(({ segments }) =>
       segments
@@ -294,7 +294,7 @@ export class Listener {
     const begun = isEpoch ? successorState(state, network) : begin(state, network).state;
     this.#network = network;
     this.#config = mirrorConfigOf(network, this.#verifier);
-    this.#state = withoutTrees(begun);
+    this.#state = listenerState(begun);
     this.#before = this.#state;
     return ok(undefined);
   }
@@ -326,19 +326,35 @@ export class Listener {
   }
 }
 
-/** The state without what only trees, opinions and proofs of the log need. */
-function withoutTrees(state: MirrorState): MirrorState {
+/**
+ * The part of the state that a listener follows. Every field is named, without a spread, so that the compiler asks for a
+ * decision about each new one. A field may be kept only if all messages that change it are in `executedKinds`, and all
+ * store entries that execution reads for it are in `heardSpaces`.
+ */
+function listenerState(state: MirrorState): MirrorState {
   const { policy } = state;
   return {
-    ...state,
+    commit: state.commit,
+    tsMs: state.tsMs,
+    messages: state.messages,
+    appends: state.appends,
+    forgottenMs: state.forgottenMs,
+    convicted: state.convicted,
+    readerProofs: state.readerProofs,
+    origins: state.origins,
+    checkpointMs: state.checkpointMs,
+    membership: state.membership,
+    policy: policy.publishers.length === 0 ? policy : { ...policy, publishers: [] },
     height: Height(0),
     trees: undefined,
-    policy: policy.publishers.length === 0 ? policy : { ...policy, publishers: [] },
     log: emptyFrontier,
     opinions: new Map(),
     pending: new Map(),
     taken: { hour: 0, updates: new Map() },
-  };
+    embargoes: new Map(),
+    jointKeys: new Map(),
+    signings: new Map(),
+  } satisfies Required<MirrorState>;
 }
 
 /** A log of this size with unknown leaves. */
