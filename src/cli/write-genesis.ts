@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import { type Command, Option } from "commander";
 import { isAnyAddress, loadGenesis, splitEndpoint } from "../app/config/index.ts";
 import { ConfigError, consensusOf, parseWriterEntry } from "../app/genesis/index.ts";
-import { checkedGenesis } from "../app/setup/index.ts";
+import { checkedGenesis, initialRules } from "../app/setup/index.ts";
 import { jsonPart, limits } from "../core/base/index.ts";
 import type { Genesis, Member } from "../core/committee/index.ts";
 import type { RuleName } from "../core/dag/index.ts";
@@ -85,8 +85,7 @@ export async function writeGenesis(
     administrators,
     threshold: options.threshold ?? Math.floor(administrators.length / 2) + 1,
     ...(options.epoch === 0 ? {} : { epochMs: options.epoch }),
-    ...(options.embargoes === true ? { embargoes: true } : {}),
-    ...(options.jointKeys === true ? { jointKeys: true } : {}),
+    ...initialRules(options),
     publishers: [],
   });
   await writeFile(options.out, text, { flag: "wx" }).catch((error: NodeJS.ErrnoException) => {

@@ -114,7 +114,7 @@ describe("appended messages are ordered once", () => {
     const store = new Map<string, Uint8Array>();
     const get = (key: string): Uint8Array | undefined => store.get(key);
     const take = (name: string, turn: number, sequence: number): boolean => {
-      const now = { messages: turn, appends: turn, forgottenMs: 0, tsMs: 0 };
+      const now = { messages: turn, appends: turn, forgottenMs: 0, tsMs: 0, protocol: 1 };
       const done = onAppend(recordOf(sequence, ["m"], signer(name)), { get, state: now });
       assert.ok(done.ok);
       for (const [key, value] of done.value.writes) {

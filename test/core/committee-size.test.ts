@@ -46,6 +46,7 @@ describe("a committee has 1 to 64 writers, whatever administrators sign", () => 
       algorithms,
       convicted,
       tsMs: 0,
+      protocol: 1,
     });
     assert.ok(next.ok);
     assert.deepEqual(next.value.kept, [key("w0 node")]);

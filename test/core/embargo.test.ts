@@ -279,13 +279,23 @@ describe("an embargo", () => {
     const judged = mirror.order(hourMs + 2, message(messageKinds.evidence, wire, 1));
     assert.ok(judged.some(({ type }) => type === "convicted"));
     assert.deepEqual([...mirror.state.convicted], [0]);
-    const verdict = judge(wire, { network: mirror.network, verifier, orderedMs: startMs });
+    const verdict = judge(wire, {
+      network: mirror.network,
+      verifier,
+      ordered: { protocol: 1, tsMs: startMs },
+    });
     assert.ok(verdict.ok && verdict.value.kind === "false-share");
     // An honest word proves nothing.
     const word = readShareWord(honest.bytes);
     assert.ok(word.ok);
     const slander = encodeEvidence(mirror.network, { kind: "false-share", word: word.value });
-    assert.ok(!judge(slander, { network: mirror.network, verifier, orderedMs: startMs }).ok);
+    assert.ok(
+      !judge(slander, {
+        network: mirror.network,
+        verifier,
+        ordered: { protocol: 1, tsMs: startMs },
+      }).ok,
+    );
   });
 
   it("is void, and names its publisher, if that sealed something else than own updates", () => {

@@ -295,7 +295,11 @@ test("an answer from before a refounding convicts nobody, where the heights were
     const receipt = served(cast, { height, content: digestOf("a lie"), ...known });
     const proof = published({ ...cast, network: of }, height);
     const wire = encodeEvidence(of, { kind: "wrong-answer", receipt, proof });
-    const said = judge(wire, { network: after, verifier, orderedMs });
+    const said = judge(wire, {
+      network: after,
+      verifier,
+      ordered: { protocol: 1, tsMs: orderedMs },
+    });
     return said.ok ? "convicted" : said.error.code;
   };
   assert.equal(verdictOn([7]), "convicted", "both histories have this height");

@@ -37,7 +37,13 @@ export const configuration: EpochConfiguration = {
   threshold: 2,
   lengthMs: 0,
 };
-export const present = { configuration, algorithms, convicted: new Set<PublicKey>(), tsMs };
+export const present = {
+  configuration,
+  algorithms,
+  convicted: new Set<PublicKey>(),
+  tsMs,
+  protocol: 1,
+};
 
 /** A host's request to join, signed with its three keys. */
 export function join(name: string): ReturnType<typeof signJoinRequest> {

@@ -99,9 +99,9 @@ export class EvidenceDesk {
   #leaving(): readonly string[] {
     const { network, role } = this.#parts;
     const { configuration, algorithms } = network;
-    const { membership, convicted, tsMs } = role.state;
+    const { membership, convicted, tsMs, protocol } = role.state;
     const next = nextEpoch(membership, {
-      ...{ configuration, algorithms, tsMs },
+      ...{ configuration, algorithms, tsMs, protocol },
       convicted: keysOf(convicted, configuration),
     });
     if (!next.ok) return [];

@@ -8,7 +8,7 @@ import {
 import {
   type Digest,
   fail,
-  flagDays,
+  hasDatedRule,
   limits,
   ok,
   type PublicKey,
@@ -26,6 +26,7 @@ import type { Archive } from "../store/index.ts";
 
 interface PossessionParts {
   readonly network: Network;
+  readonly role: { readonly state: { readonly protocol: number } };
   readonly nodeKey: LoadedKey;
   readonly store: { readonly blobs: BlobStore };
   readonly archive: Archive;
@@ -45,9 +46,10 @@ export class PossessionDesk {
 
   /** Signs an answer to a request for a file. */
   receipt(claim: Omit<ServedClaim, "group" | "key">): ServedReceipt | Promise<ServedReceipt> {
-    const { network, nodeKey } = this.#parts;
+    const { network, nodeKey, role } = this.#parts;
+    const now = { protocol: role.state.protocol, tsMs: claim.createdS * 1000 };
     // Earlier releases cannot read receipts that name a refounding.
-    const isNamed = claim.createdS * 1000 >= flagDays.receiptsNameRefoundingMs;
+    const isNamed = hasDatedRule("receiptsNameRefoundingMs", now);
     const last = isNamed ? refoundingsOf(network).at(-1) : undefined;
     const by = { group: network.group, key: nodeKey.publicKey };
     const known = last === undefined ? {} : { refounded: last.epoch };

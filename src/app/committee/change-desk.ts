@@ -65,9 +65,9 @@ export class ChangeDesk {
   report(): EpochReport {
     const { network, config, role } = this.#parts;
     const { configuration, algorithms } = network;
-    const { membership, convicted, tsMs } = role.state;
+    const { membership, convicted, tsMs, protocol } = role.state;
     const next = nextEpoch(membership, {
-      ...{ configuration, algorithms, tsMs },
+      ...{ configuration, algorithms, tsMs, protocol },
       convicted: keysOf(convicted, configuration),
     });
     return {
@@ -126,11 +126,11 @@ export class ChangeDesk {
   get #view(): Parameters<typeof decide>[2] {
     const { network, verifier, role } = this.#parts;
     const { group, configuration, algorithms, startMs } = network;
-    const { tsMs: lastMs, convicted } = role.state;
+    const { tsMs: lastMs, convicted, protocol } = role.state;
     // The order's clock stands still while nothing is ordered. What is ordered now gets the present time.
     const tsMs = Math.max(lastMs, this.#clock.read(lastMs));
     return {
-      ...{ group, configuration, algorithms, startMs, verifier, tsMs },
+      ...{ group, configuration, algorithms, startMs, verifier, tsMs, protocol },
       convicted: keysOf(convicted, configuration),
     };
   }

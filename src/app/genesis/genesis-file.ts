@@ -6,6 +6,8 @@ import {
   type Member,
   type Network,
   networkOf,
+  protocolEntry,
+  withoutProtocolEntry,
 } from "../../core/committee/index.ts";
 import type { Algorithm } from "../../core/consensus/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
@@ -99,7 +101,10 @@ export function readGenesis(
   if (!parsed.success)
     throw new ConfigError("GENESIS_MALFORMED", `${source}: ${issueText(parsed.issues)}`);
   const { splits, epochs, ...genesis } = parsed.output;
-  const network = networkOf(genesis, algorithms);
+  const network = networkOf(
+    { ...genesis, ...withoutProtocolEntry(genesis.publishers) },
+    algorithms,
+  );
   if (!network.ok) throw new ConfigError(network.error.code, `${source}: ${network.error.detail}`);
   const hops = epochs.map((hop) => fromBase64(hop) ?? new Uint8Array(0));
   const known = splits.reduce(
@@ -205,5 +210,7 @@ export function formatGenesis(
   genesis: Genesis | (Omit<Genesis, "faults" | "consensus"> & DagGenesis),
 ): string {
   const version = "faults" in genesis ? 2 : 1;
-  return `${JSON.stringify({ version, ...genesis }, null, 2)}\n`;
+  const { protocol, ...fields } = genesis;
+  const publishers = [...genesis.publishers, ...protocolEntry(protocol)];
+  return `${JSON.stringify({ version, ...fields, publishers }, null, 2)}\n`;
 }

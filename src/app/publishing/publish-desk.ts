@@ -127,10 +127,10 @@ export class Desk {
     if (record.embargo === undefined) return undefined;
     const { state } = this.#writer;
     const tsMs = Math.max(state.tsMs, Date.now());
-    if (!knowsEmbargoes(this.#network, tsMs))
+    if (!knowsEmbargoes(this.#network, { ...state, tsMs }))
       return [
         "TOO_EARLY",
-        `this network takes embargoes from ${new Date(flagDays.embargoesMs).toISOString()} on, when all its hosts must run a release that knows them; a new one can do so at once: smalti genesis make --embargoes`,
+        `this network runs protocol version 1, which takes embargoes only from ${new Date(flagDays.embargoesMs).toISOString()} on; to use them now, ask its administrators to run: smalti epoch upgrade`,
       ];
     const refusal = embargoRefusal(record, { ...state, tsMs }, this.#network);
     return refusal && embargoFaults[refusal];

@@ -4,6 +4,7 @@ export {
   createHome,
   createTestnet,
   genesisWriter,
+  initialRules,
   type Lie,
   type Testnet,
   type TestnetHost,

@@ -1,6 +1,6 @@
 import { mkdir, readdir, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import type { PublicKey } from "../../core/base/index.ts";
+import { type PublicKey, protocolVersions } from "../../core/base/index.ts";
 import { type Genesis, type Member, networkOf } from "../../core/committee/index.ts";
 import { faultsTolerated } from "../../core/consensus/index.ts";
 import type { RuleName } from "../../core/dag/index.ts";
@@ -50,9 +50,11 @@ export interface TestnetOptions {
   readonly rule?: RuleName;
   /** Byzantine writers to tolerate. Default: as many as n allows under THREE. */
   readonly faults?: number;
-  /** Whether the network takes embargoes at once. Older releases cannot read its genesis then. */
+  /** Protocol version of the first epoch. Default: the newest. Hosts of earlier releases need 1. */
+  readonly protocol?: number;
+  /** Whether a network at protocol version 1 takes embargoes at once. Later versions always do. */
   readonly embargoes?: boolean;
-  /** Whether its writers may hold keys together at once. The same holds for older releases. */
+  /** Whether its writers may hold keys together at once. Likewise. */
   readonly jointKeys?: boolean;
   /** Name of each lying host → how it lies. */
   readonly liars?: ReadonlyMap<string, Lie>;
@@ -186,8 +188,26 @@ function genesisOf(
     writers,
     administrators: [keys.administrator],
     publishers: [{ key: keys.publisher, name: "publisher", trees: ["*", "ref:*"] }],
-    ...(options.embargoes === true ? { embargoes: true } : {}),
-    ...(options.jointKeys === true ? { jointKeys: true } : {}),
+    ...initialRules(options),
+  };
+}
+
+/**
+ * Returns the fields of a new genesis that select its rules. From version 2 on, every feature is on, so the genesis needs
+ * no field that clients of release 72dbc73 would refuse.
+ */
+export function initialRules({
+  protocol = protocolVersions.newest,
+  embargoes,
+  jointKeys,
+}: Pick<TestnetOptions, "protocol" | "embargoes" | "jointKeys">): Pick<
+  Genesis,
+  "protocol" | "embargoes" | "jointKeys"
+> {
+  if (protocol !== protocolVersions.oldest) return { protocol };
+  return {
+    ...(embargoes === true ? { embargoes } : {}),
+    ...(jointKeys === true ? { jointKeys } : {}),
   };
 }
 

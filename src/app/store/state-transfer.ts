@@ -2,6 +2,7 @@ import {
   assert,
   bigEndian,
   type Digest,
+  defined,
   equalBytes,
   fail,
   fromHex,
@@ -99,8 +100,9 @@ export interface EndedState {
   /** The epoch that begins with it. */
   readonly epoch: number;
   readonly entries: FrozenState;
-  /** The encoded {@link MirrorState}. */
+  /** The encoded {@link MirrorState}, and its protocol version. */
   readonly state: Uint8Array;
+  readonly protocol: number;
 }
 
 /** Freezes the state at the end of an epoch, to make a snapshot of it. Returns `undefined` if there is one already. */
@@ -111,7 +113,8 @@ export async function endedState(
   const encoded = state.get(stateKeys.mirror);
   const isMade = [snapshotHere(state), madeSnapshot(state)].some((one) => one?.epoch === epoch);
   if (encoded === undefined || isMade) return undefined;
-  return { epoch, entries: await state.frozen(), state: Uint8Array.from(encoded) };
+  const { protocol } = defined(stateIn(state), "the state is stored");
+  return { epoch, protocol, entries: await state.frozen(), state: Uint8Array.from(encoded) };
 }
 
 /**
@@ -119,7 +122,7 @@ export async function endedState(
  * if the state needs too many pieces.
  */
 export async function makeSnapshot(
-  { epoch, entries, state }: EndedState,
+  { epoch, protocol, entries, state }: EndedState,
   { state: store, snapshots: files }: Kept,
   by: { readonly isStopped: () => boolean; readonly pause: () => Promise<void> },
 ): Promise<NamedSnapshot | undefined> {
@@ -131,7 +134,7 @@ export async function makeSnapshot(
     pieces.push(ref);
     await by.pause();
   }
-  const list = encodeSnapshotList({ epoch, pieces });
+  const list = encodeSnapshotList({ epoch, protocol, pieces });
   const named = { epoch, ...snapshotRef(list) };
   await files.put(named, list);
   await files.sync();

@@ -1,3 +1,4 @@
+import type { RuleContext } from "../base/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 
@@ -5,6 +6,6 @@ import type { Verifier } from "../crypto/index.ts";
 export interface Court {
   readonly network: Network;
   readonly verifier: Verifier;
-  /** Order time of the batch that contains the evidence, POSIX milliseconds; `undefined` outside of the order. */
-  readonly orderedMs?: number;
+  /** The rules of the batch that contains the evidence. Outside of the order, the newest rules apply. */
+  readonly ordered?: RuleContext;
 }

@@ -20,4 +20,4 @@ export {
   signServed,
 } from "./receipt.ts";
 export { type SplitPoint, splitIdentity } from "./split-point.ts";
-export { fitsOrder, judge, type Verdict } from "./verdict.ts";
+export { fitsOrder, judge, judgeOrdered, type Verdict } from "./verdict.ts";

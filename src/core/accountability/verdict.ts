@@ -4,11 +4,13 @@ import {
   type Digest,
   equalBytes,
   fail,
-  flagDays,
+  hasDatedRule,
   limits,
   ok,
   type PublicKey,
+  protocolVersions,
   type Result,
+  type RuleContext,
 } from "../base/index.ts";
 import { decode } from "../codec/index.ts";
 import {
@@ -64,15 +66,28 @@ export interface Verdict {
 interface Trial extends Court {
   /** The same group in the newest epoch that is known. */
   readonly newest: Network;
+  readonly ordered: RuleContext;
 }
 
-type Found = Pick<Verdict, "culprit" | "author" | "offence" | "detail">;
+const newestRules: RuleContext = { protocol: protocolVersions.newest, tsMs: 0 };
+
+type Found = Pick<Verdict, "culprit" | "offence" | "detail">;
 
 /**
  * Verifies evidence from any source. Pure: every host gets the same result, offline. Faults: those of
- * {@link decodeEvidence} and {@link provenEntry}, WRONG_GROUP, OTHER_EPOCH, and NOT_PROVEN if it convicts nobody.
+ * {@link decodeEvidence} and {@link provenEntry}, WRONG_GROUP, OTHER_EPOCH, and NOT_PROVEN if it convicts nobody. It never
+ * throws: evidence that triggers a bug convicts nobody, with the fault JUDGE_FAILED.
  */
 export function judge(wire: Uint8Array, court: Court): Result<Verdict> {
+  try {
+    return judgeOrdered(wire, court);
+  } catch (error) {
+    return fail("JUDGE_FAILED", `a bug in smalti prevents judging the evidence: ${String(error)}`);
+  }
+}
+
+/** {@link judge} without its guard. Execution has its own, which records in the log that a message was skipped. */
+export function judgeOrdered(wire: Uint8Array, court: Court): Result<Verdict> {
   const decoded = decodeEvidence(wire, misbehavioursOf(court.network));
   if (!decoded.ok) return decoded;
   const { id, group, epoch, evidence } = decoded.value;
@@ -81,18 +96,12 @@ export function judge(wire: Uint8Array, court: Court): Result<Verdict> {
   // An offence never expires. It is judged by the committee and keys of its own epoch.
   const network = epochOf(court.network, epoch);
   if (network === undefined) return fail("OTHER_EPOCH", `the evidence is of epoch ${epoch}`);
-  const found = findingOf(evidence, { ...court, network, newest: court.network });
+  const { verifier, ordered = newestRules } = court;
+  const found = findingOf(evidence, { network, newest: court.network, verifier, ordered });
   if (!found.ok) return found;
   const { culprit } = found.value;
-  assert(
-    found.value.author === undefined || network.writers[found.value.author]?.nodeKey === culprit,
-    "a writer is convicted by its own key",
-  );
+  // Findings name the culprit by its node key. An index is valid in one epoch only.
   const author = court.network.writers.find(({ nodeKey }) => nodeKey === culprit)?.index;
-  assert(
-    author === undefined || court.network.writers[author]?.nodeKey === culprit,
-    "the index of a writer is its place in the committee",
-  );
   // Writer indices belong to one group and epoch. After a split or in another epoch, they name other hosts.
   const kind = kindOf(evidence);
   const within = namesWriterByIndex(evidence) && epoch > 0 ? `${group}/${epoch}` : group;
@@ -147,7 +156,7 @@ function cheatedConsensus({ proof }: Of<"consensus">, court: Court): Result<Foun
   const writer = network.writers[author];
   if (writer === undefined) return notProven("no such writer");
   assert(writer.index === author, "writers are in the order of their indexes");
-  return ok({ culprit: writer.nodeKey, author, offence, detail: `${writer.name} ${deed}` });
+  return ok({ culprit: writer.nodeKey, offence, detail: `${writer.name} ${deed}` });
 }
 
 function twoCheckpoints(
@@ -169,19 +178,15 @@ function twoCheckpoints(
     return notProven("the writer did not cosign two different roots");
   return ok({
     culprit: writer.nodeKey,
-    author,
     offence: `${author} ${size}`,
     detail: `${writer.name} cosigned two roots of a log of ${size} leaves`,
   });
 }
 
-/** Name and writer index of the host with this key. A reader has no index. */
-function hostOf(
-  network: Network,
-  key: PublicKey,
-): { readonly name: string; readonly author: Author | undefined } {
+/** Name of the host with this key. */
+function nameOf(network: Network, key: PublicKey): string {
   const writer = network.writers.find(({ nodeKey }) => nodeKey === key);
-  return { name: writer?.name ?? `host ${key.slice(0, 16)}`, author: writer?.index };
+  return writer?.name ?? `host ${key.slice(0, 16)}`;
 }
 
 function wrongAnswer({ receipt, proof }: Of<"wrong-answer">, court: Trial): Result<Found> {
@@ -207,11 +212,10 @@ function wrongAnswer({ receipt, proof }: Of<"wrong-answer">, court: Trial): Resu
     entry.value === undefined || entry.value.kind === "file",
     "the truth is a file or nothing",
   );
-  const { name, author } = hostOf(court.network, claim.key);
+  const name = nameOf(court.network, claim.key);
   const truth = entry.value?.kind === "file" ? `content ${entry.value.digest}` : "nothing";
   return ok({
     culprit: claim.key,
-    author,
     offence: `${claim.key} ${claim.height} ${path.join("/")}`,
     detail: `${name} signed that ${claim.path} had ${said === "nothing" ? said : `content ${said}`} at height ${claim.height}, where it has ${truth}`,
   });
@@ -223,9 +227,9 @@ function wrongAnswer({ receipt, proof }: Of<"wrong-answer">, court: Trial): Resu
  * Faults: NOT_PROVEN if the host did not sign, REFOUNDED.
  */
 function isComparable(receipt: ServedReceipt, leaf: number, court: Trial): Result<void> {
-  const { network, newest, verifier, orderedMs = Number.POSITIVE_INFINITY } = court;
-  const isBefore = orderedMs < flagDays.receiptsNameRefoundingMs;
-  const refoundings = isBefore ? [] : refoundingsOf(newest);
+  const { network, newest, verifier, ordered } = court;
+  const areNamed = hasDatedRule("receiptsNameRefoundingMs", ordered);
+  const refoundings = areNamed ? refoundingsOf(newest) : [];
   const { refounded: _, ...claim } = receipt.claim;
   const known = [0, ...refoundings.map(({ epoch }) => epoch)].find((epoch) => {
     const named = epoch === 0 ? claim : { ...claim, refounded: epoch };
@@ -256,21 +260,20 @@ function falsePossession(
     return notProven("the content is not the one that the claim names");
   if (possessionAnswer(claim.nonce, content) === claim.answer)
     return notProven("the answer is right");
-  const { name, author } = hostOf(network, claim.key);
+  const name = nameOf(network, claim.key);
   return ok({
     culprit: claim.key,
-    author,
     offence: `${claim.key} ${claim.content}`,
     detail: `${name} signed a wrong answer about content ${claim.content} that it claims to have`,
   });
 }
 
 function falseShare({ word }: Of<"false-share">, court: Trial): Result<Found> {
-  const { newest, verifier, orderedMs = Number.POSITIVE_INFINITY } = court;
+  const { newest, verifier, ordered } = court;
   const { epoch, number, says } = word;
   // The word may be of an earlier epoch than its evidence.
   const network = epochOf(newest, epoch);
-  if (!knowsEmbargoes(newest, orderedMs)) return notProven("nothing had an embargo then");
+  if (!knowsEmbargoes(newest, ordered)) return notProven("nothing had an embargo then");
   const writer = network?.writers[number - 1];
   const to = says.kind === "dealt" ? epochOf(newest, says.epoch) : network;
   if (network === undefined || writer === undefined || to === undefined)
@@ -284,15 +287,14 @@ function falseShare({ word }: Of<"false-share">, court: Trial): Result<Found> {
   if (isWordTrue(word, { by, to: to.configuration })) return notProven("what it signed is true");
   return ok({
     culprit: writer.nodeKey,
-    author: writer.index,
     offence: `${writer.nodeKey} ${word.about} ${says.kind}`,
     detail: `${writer.name} signed a false proof about its share in the key of an embargo`,
   });
 }
 
 function falsePart({ word, about }: Of<"false-part">, court: Trial): Result<Found> {
-  const { newest, verifier, orderedMs = Number.POSITIVE_INFINITY } = court;
-  if (!knowsJointKeys(newest, orderedMs)) return notProven("there were no joint keys then");
+  const { newest, verifier, ordered } = court;
+  if (!knowsJointKeys(newest, ordered)) return notProven("there were no joint keys then");
   const speaker = ({ epoch, place }: SignedJointWord): Network["writers"][number] | undefined =>
     epochOf(newest, epoch)?.writers[place - 1];
   const isSigned = (one: SignedJointWord): boolean => {
@@ -310,7 +312,6 @@ function falsePart({ word, about }: Of<"false-part">, court: Trial): Result<Foun
   if (liar === undefined || writer === undefined) return notProven("what it signed is true");
   return ok({
     culprit: writer.nodeKey,
-    author: writer.index,
     offence: `${writer.nodeKey} ${liar.key} ${liar.round} ${liar.says.kind}`,
     detail: `${writer.name} lied about its share in the joint key ${liar.key}`,
   });
@@ -328,7 +329,6 @@ function doubleSplit(evidence: Of<"double-split">, { network, verifier }: Court)
   assert(evidence.first.body !== evidence.second.body, "joining one group twice is no offence");
   return ok({
     culprit: writer.nodeKey,
-    author,
     offence: `${writer.nodeKey} ${size}`,
     detail: `${writer.name} joined two groups at the checkpoint of size ${size}`,
   });

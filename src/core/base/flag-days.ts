@@ -1,7 +1,7 @@
 /**
- * Order times from which hosts judge ordered messages by a changed rule, POSIX milliseconds. Everything ordered before is
- * executed as it was then, so that all hosts and releases compute the same state from the same history. A flag day is
- * months after the release that brings it: by then, all hosts of a network must run that release or a later one.
+ * Order times from which a network at protocol version 1 applies six changed rules, POSIX milliseconds. Released hosts
+ * have these dates, so they stay. Version 2 applies all six rules at once. Never add a date: a changed rule belongs to a
+ * protocol version (`protocol-version.ts`).
  */
 export const flagDays = {
   /** Planned changes that became impossible wait, instead of keeping an epoch from ending. 2027-03-01. */

@@ -32,6 +32,12 @@ export type { LinkName } from "./link.ts";
 export { MonotonicClock } from "./monotonic-clock.ts";
 export { KindedMap, Overlay } from "./overlay.ts";
 export { Prng } from "./prng.ts";
+export {
+  hasDatedRule,
+  hasRule,
+  protocolVersions,
+  type RuleContext,
+} from "./protocol-version.ts";
 export { isRegisterName, isRegisterPrefix } from "./register-name.ts";
 export { type Fault, fail, ok, type Result } from "./result.ts";
 export { jsonPart, savedText } from "./saved-text.ts";

@@ -8,6 +8,7 @@ import {
   type PublicKey,
   type Result,
 } from "../base/index.ts";
+import { quorumOf } from "../consensus/index.ts";
 import { type CommitteeChange, isAtOnce } from "./changes.ts";
 import { administratorsFault, type EpochConfiguration, lengthFault } from "./configuration.ts";
 import { addressFault } from "./member.ts";
@@ -41,11 +42,12 @@ export type Approved =
 export function approve(before: Membership, signed: SignedBy, present: Present): Result<Approved> {
   const { id, change, untilMs } = signed;
   const { configuration, tsMs } = present;
+  const { administrators, threshold } = decidersOf(configuration, change);
   const waiting = unexpired(before.proposals, tsMs);
   const known = waiting.get(id);
   const all = new Set([...(known?.signers ?? []), ...signed.signers]);
   // At least one present administrator must sign. Signatures of future ones alone propose nothing.
-  const proposer = known?.proposer ?? configuration.administrators.find((key) => all.has(key));
+  const proposer = known?.proposer ?? administrators.find((key) => all.has(key));
   if (proposer === undefined) return fail("NOT_ADMINISTRATOR", "no signer is an administrator");
   if (!isInTime(untilMs, tsMs))
     return fail("EXPIRED_CHANGE", "the deadline for signatures is past, or too far ahead");
@@ -61,7 +63,7 @@ export function approve(before: Membership, signed: SignedBy, present: Present):
     proposals.set(id, { change, nonce: signed.nonce, proposer, signers: all, untilMs });
     return ok({ kind: "waits", membership: { ...before, proposals }, missing });
   }
-  assert(all.size >= configuration.threshold, "enough administrators decide");
+  assert(all.size >= threshold, "enough administrators decide");
   proposals.delete(id);
   const membership = { ...before, proposals };
   return ok(
@@ -82,12 +84,26 @@ function unexpired(proposals: Membership["proposals"], tsMs: number): Membership
   return new Map([...proposals].filter(([, { untilMs }]) => untilMs > tsMs));
 }
 
+/**
+ * The keys that decide a change, and how many of them must sign. A network without administrators must be able to get
+ * fixes too: a quorum of its writers decides an upgrade, with their node keys.
+ */
+export function decidersOf(
+  configuration: EpochConfiguration,
+  { kind }: CommitteeChange,
+): Pick<EpochConfiguration, "administrators" | "threshold"> {
+  const { administrators, members, faults } = configuration;
+  if (kind !== "upgrade" || administrators.length > 0) return configuration;
+  return { administrators: members.map(({ nodeKey }) => nodeKey), threshold: quorumOf(faults) };
+}
+
 /** Number of signatures that a change still needs. For new administrators, both lists must reach their threshold. */
 export function missingSignatures(
-  { administrators, threshold }: Pick<EpochConfiguration, "administrators" | "threshold">,
+  configuration: EpochConfiguration,
   change: CommitteeChange,
   signers: ReadonlySet<PublicKey>,
 ): number {
+  const { administrators, threshold } = decidersOf(configuration, change);
   assert(administrators.length === 0 || threshold <= administrators.length, "enough can sign");
   const count = (of: readonly PublicKey[]): number => of.filter((key) => signers.has(key)).length;
   const old = Math.max(0, threshold - count(administrators));
@@ -125,7 +141,12 @@ function withdrawFault(before: Membership, id: Digest): { readonly error: Fault 
 /** Algorithms that a change may select. The list is fixed: all hosts must decide alike, whatever else they support. */
 const orderable: readonly string[] = ["dag", "pbft", "collector"];
 
-function changeFault(change: CommitteeChange, { configuration }: Present): string | undefined {
+function changeFault(
+  change: CommitteeChange,
+  { configuration, protocol }: Present,
+): string | undefined {
+  if (change.kind === "upgrade" && change.version <= protocol)
+    return `the network runs protocol version ${protocol} already`;
   const found = change.kind === "describe" ? change : joinerOf(change);
   if (found !== undefined) return addressFault(found);
   if (change.kind === "rule") {

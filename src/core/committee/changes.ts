@@ -29,6 +29,7 @@ import {
   labelsShape,
   labelsValue,
 } from "./member.ts";
+import { type Upgrade, upgradeFields, upgradeShape } from "./upgrade.ts";
 
 /** An existing key whose owner gives it to the writers. */
 interface BroughtKey {
@@ -89,6 +90,8 @@ export type CommitteeChange =
       /** The encoded dealing of an existing key, and when that was created, POSIX seconds. */
       readonly brought?: BroughtKey | undefined;
     }
+  /** The next epoch executes by another protocol version. */
+  | Upgrade
   /** Drops a proposed or planned change. */
   | { readonly kind: "withdraw"; readonly id: Digest }
   /** Ends the epoch, with all planned changes, as soon as its writers have announced fresh keys or had time to. */
@@ -151,6 +154,8 @@ export function changeValue(change: CommitteeChange): Value {
       const of = brought && [brought.createdS, brought.dealt, brought.number ?? null];
       return [11, name, of ?? null];
     }
+    case "upgrade":
+      return [12, ...upgradeFields(change)];
   }
 }
 
@@ -250,6 +255,7 @@ const changeShapes: readonly Shape<CommitteeChange>[] = [
     const named = text(limits.treeNameBytesMax)(name, `${what}.name`);
     return { kind: "joint-key", name: named, ...(from === undefined ? {} : { brought: from }) };
   },
+  upgradeShape,
 ];
 
 export const changeShape: Shape<CommitteeChange> = (value, what) => {
@@ -314,6 +320,8 @@ function textOf(change: CommitteeChange): string {
       return change.brought === undefined
         ? `the writers make a key together: ${change.name}`
         : `the writers get the key of ${change.name} from its owner`;
+    case "upgrade":
+      return `upgrade to protocol version ${change.version}, which needs smalti ${change.release} or later`;
     case "pardon":
       return `pardon ${change.culprit.slice(0, 16)}`;
     case "withdraw":

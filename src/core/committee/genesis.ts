@@ -2,12 +2,14 @@ import {
   assert,
   type Digest,
   fail,
-  flagDays,
   fromHex,
+  hasDatedRule,
   limits,
   ok,
   type PublicKey,
+  protocolVersions,
   type Result,
+  type RuleContext,
   Author as toAuthor,
 } from "../base/index.ts";
 import { encode } from "../codec/index.ts";
@@ -26,6 +28,7 @@ import {
   type NamedConsensus,
 } from "./configuration.ts";
 import type { Member } from "./member.ts";
+import { protocolEntry } from "./protocol-entry.ts";
 import type { Writer } from "./writer.ts";
 
 /** What a network starts from. It is all that a client must be given. */
@@ -43,7 +46,9 @@ export interface Genesis {
   readonly threshold?: number | undefined;
   /** Milliseconds of order time after which an epoch ends by itself; `undefined` if only administrators end it. */
   readonly epochMs?: number | undefined;
-  /** Whether the network takes embargoes from its beginning. Releases that do not know them cannot read its genesis. */
+  /** Protocol version of the first epoch; `undefined` means 1. */
+  readonly protocol?: number | undefined;
+  /** Whether a network at protocol version 1 takes embargoes from its beginning. 72dbc73 cannot read such a genesis. */
   readonly embargoes?: true | undefined;
   /** Whether its writers may hold keys together from the beginning. */
   readonly jointKeys?: true | undefined;
@@ -122,14 +127,14 @@ export function firstEpochOf(network: Network): Network {
   return first;
 }
 
-/** Whether all hosts of a network know embargoes at an order time: older releases would compute another state. */
-export function knowsEmbargoes({ genesis }: Pick<Network, "genesis">, tsMs: number): boolean {
-  return genesis.embargoes === true || tsMs >= flagDays.embargoesMs;
+/** Whether all hosts of a network know embargoes by now: older releases would compute another state. */
+export function knowsEmbargoes({ genesis }: Pick<Network, "genesis">, at: RuleContext): boolean {
+  return genesis.embargoes === true || hasDatedRule("embargoesMs", at);
 }
 
-/** Whether all hosts of a network know joint keys at an order time. */
-export function knowsJointKeys({ genesis }: Pick<Network, "genesis">, tsMs: number): boolean {
-  return genesis.jointKeys === true || tsMs >= flagDays.jointKeysMs;
+/** Whether all hosts of a network know threshold keys by now. */
+export function knowsJointKeys({ genesis }: Pick<Network, "genesis">, at: RuleContext): boolean {
+  return genesis.jointKeys === true || hasDatedRule("jointKeysMs", at);
 }
 
 /** An epoch that administrators began because the previous committee was lost. */
@@ -248,7 +253,11 @@ function cosignerName(group: Digest, writer: string): string {
   return `smalti/${group.slice(0, 16)}/${writer}`;
 }
 
-function genesisFault({ publishers, name }: Genesis): string | undefined {
+function genesisFault(genesis: Genesis): string | undefined {
+  const { name, protocol = protocolVersions.oldest } = genesis;
+  if (!Number.isInteger(protocol) || protocol < 1 || protocol > protocolVersions.max)
+    return `a protocol version is a number from 1 to ${protocolVersions.max}`;
+  const publishers = [...genesis.publishers, ...protocolEntry(protocol)];
   if (!publishers.every(({ key }) => isSoundKey(key)))
     return "a key is of small order and proves nothing";
   if (new Set(publishers.map((publisher) => publisher.key)).size !== publishers.length)
@@ -284,7 +293,7 @@ function genesisBytes(genesis: Genesis, { identity }: Configured): Uint8Array {
       ...(hasEpochs ? [writer.address, writer.http] : []),
     ]),
     administrators.map(fromHex),
-    publishers.map(({ key, name, trees, perHour }) => [
+    [...publishers, ...protocolEntry(genesis.protocol)].map(({ key, name, trees, perHour }) => [
       fromHex(key),
       name,
       trees,

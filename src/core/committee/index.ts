@@ -1,4 +1,4 @@
-export { approve, missingSignatures } from "./approve.ts";
+export { approve, decidersOf, missingSignatures } from "./approve.ts";
 export {
   type ChangeRecord,
   type CommitteeChange,
@@ -59,3 +59,5 @@ export {
   withdrawalFault,
 } from "./membership.ts";
 export { membershipShape, membershipValue } from "./membership-codec.ts";
+export { protocolEntry, withoutProtocolEntry } from "./protocol-entry.ts";
+export { type ProtocolSupport, releaseShape, signSupport, supportersOf } from "./upgrade.ts";

@@ -31,7 +31,6 @@ export function membershipValue(membership: Membership): Value {
   assert(keys.size <= writers, "each writer announces one pair of keys");
   assert(erased.size <= writers, "each writer erases its keys once");
   assert(transferred.size <= writers, "each writer names one snapshot");
-  const proposalsMax = limits.administratorsMax * limits.proposalsPerAdministratorMax;
   assert(proposals.size <= proposalsMax, "each administrator has a bounded share of proposals");
   return [
     planned.map(({ id, change }) => [fromHex(id), changeValue(change)]),
@@ -76,6 +75,9 @@ const proposalShape: Shape<readonly [Digest, Proposal]> = (value, what) => {
 /** Most signers of one proposal: both the old and the new administrators sign a new list of administrators. */
 const signersMax = limits.grantsMax + limits.administratorsMax;
 
+const proposalsMax = limits.proposalsPerAdministratorMax * signersMax;
+assert(signersMax >= limits.committeeWritersMax, "all writers can sign an upgrade");
+
 const keysShape: Shape<readonly [PublicKey, FreshKeys]> = (value, what) => {
   const [key, blockKey, cosignKey] = fields(3)(value, what);
   return [
@@ -104,7 +106,6 @@ const transferredShape: Shape<readonly [Author, SnapshotRef]> = (value, what) =>
 export const membershipShape: Shape<Membership> = (value, what) => {
   const [planned, proposals, keys, ready, erased, ...ending] = fields(8)(value, what);
   const [transferred, endingMs, next] = ending;
-  const proposalsMax = limits.proposalsPerAdministratorMax * signersMax;
   return {
     planned: list(plannedShape, limits.plannedChangesMax)(planned, `${what}.planned`),
     proposals: new Map(list(proposalShape, proposalsMax)(proposals, `${what}.proposals`)),

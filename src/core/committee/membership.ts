@@ -4,11 +4,12 @@ import {
   type Digest,
   type Fault,
   fail,
-  flagDays,
+  hasDatedRule,
   limits,
   ok,
   type PublicKey,
   type Result,
+  type RuleContext,
 } from "../base/index.ts";
 import type { Algorithm } from "../consensus/index.ts";
 import { isSoundKey } from "../crypto/index.ts";
@@ -20,6 +21,7 @@ import {
   resized,
 } from "./configuration.ts";
 import type { Member } from "./member.ts";
+import type { ProtocolRelease } from "./upgrade.ts";
 
 /** A change that enough administrators signed. It takes effect at the end of the epoch. */
 export interface PlannedChange {
@@ -85,13 +87,11 @@ export const emptyMembership: Membership = {
 };
 
 /** What changes are checked against: the present epoch, and the algorithms that this program knows. */
-export interface Present {
+export interface Present extends RuleContext {
   readonly configuration: EpochConfiguration;
   readonly algorithms: readonly Algorithm[];
   /** Node keys of convicted writers. */
   readonly convicted: ReadonlySet<PublicKey>;
-  /** Order time. */
-  readonly tsMs: number;
 }
 
 /** Adds a decided change to the planned ones, or withdraws one. Grants and pardons are never planned. */
@@ -137,6 +137,8 @@ interface EndingAt {
 /** The next epoch, and the changes that must wait for a later one. */
 export interface NextEpoch {
   readonly configuration: EpochConfiguration;
+  /** Its protocol version, if that changes. */
+  readonly upgrade: ProtocolRelease | undefined;
   /** Changes that wait until joining hosts are ready, or until they are possible. */
   readonly waiting: readonly PlannedChange[];
   /** Why some of them are impossible now. */
@@ -164,7 +166,7 @@ export function nextEpoch(coming: Coming, present: Counting): Result<NextEpoch> 
   const isWeaker = !next.ok || next.value.configuration.faults.f < f;
   const isStaying = isLate && isWeaker && present.isEverybodyReady !== true;
   const found = isStaying ? epochWith(coming, { ...present, isNobodyLeaving: true }) : next;
-  const mayWait = present.tsMs >= flagDays.impossibleChangesWaitMs;
+  const mayWait = hasDatedRule("impossibleChangesWaitMs", present);
   if (found.ok || !mayWait) return found;
   return withoutImpossible(coming, { ...present, isNobodyLeaving: isStaying });
 }
@@ -203,7 +205,7 @@ function withoutImpossible(
  * on, these wait instead.
  */
 export function withdrawalFault(after: Coming, present: Present): Fault | undefined {
-  if (present.tsMs >= flagDays.impossibleChangesWaitMs) return undefined;
+  if (hasDatedRule("impossibleChangesWaitMs", present)) return undefined;
   const next = nextEpoch(after, { ...present, isEverybodyReady: true });
   return next.ok ? undefined : next.error;
 }
@@ -223,7 +225,7 @@ function epochWith(
   const size = draft.isRuled ? ok(draft) : resized(now, members.length, algorithms);
   if (!size.ok) return size;
   const { consensus } = size.value;
-  const isLater = present.tsMs >= flagDays.threeBearCrashMs;
+  const isLater = hasDatedRule("threeBearCrashMs", present);
   const faults = isLater && !draft.isRuled ? withCrash(size.value, algorithms) : size.value.faults;
   const epoch = now.epoch + 1;
   const deciding = { administrators, threshold, lengthMs };
@@ -237,7 +239,7 @@ function epochWith(
     return fail("RULE_BUDGET", "add a fourth writer instead: then one may lie or crash");
   if (!checked.ok) return checked;
   const next = readable(configuration, checked.value);
-  return ok({ configuration: next, waiting, kept, impossible: new Map() });
+  return ok({ configuration: next, upgrade: draft.upgrade, waiting, kept, impossible: new Map() });
 }
 
 /** Returns the fault budget of a committee. Three writers, who bear no liar, bear a crash if the algorithm permits it. */
@@ -256,7 +258,7 @@ function draftOf(
   { planned, ready }: Pick<Membership, "planned" | "ready">,
   { configuration, isEverybodyReady = false, isNobodyLeaving }: Parameters<typeof epochWith>[1],
 ): Result<{ readonly draft: Draft; readonly waiting: readonly PlannedChange[] }> {
-  const draft: Draft = { ...configuration, isRuled: false };
+  const draft: Draft = { ...configuration, isRuled: false, upgrade: undefined };
   const waiting: PlannedChange[] = [];
   for (const one of planned) {
     const isReady =
@@ -305,6 +307,7 @@ interface Draft {
   lengthMs: number;
   /** Whether a change chose the fault budget. Otherwise it follows from the number of writers. */
   isRuled: boolean;
+  upgrade: ProtocolRelease | undefined;
 }
 
 /** The host that a change adds to the committee, if any. */
@@ -332,6 +335,9 @@ function apply(draft: Draft, change: CommitteeChange): string | undefined {
       return undefined;
     case "length":
       draft.lengthMs = change.lengthMs;
+      return undefined;
+    case "upgrade":
+      if (change.version > (draft.upgrade?.version ?? 0)) draft.upgrade = change;
       return undefined;
     case "grant":
     case "pardon":

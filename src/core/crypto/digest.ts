@@ -95,7 +95,9 @@ export type Kind =
   | "embargo"
   | "share"
   | "joint-key"
-  | "signing";
+  | "signing"
+  | "protocol-support"
+  | "share-keys";
 
 const prefixes = new Map<Kind, Uint8Array>();
 

@@ -5,6 +5,7 @@ import {
   limits,
   type PublicKey,
   type Result,
+  type RuleContext,
 } from "../base/index.ts";
 import type { EpochConfiguration } from "../committee/index.ts";
 import { sha256Text, type Verifier } from "../crypto/index.ts";
@@ -38,8 +39,8 @@ export interface Conviction {
 /** Reads and judges statements about hosts, with the same result on every host. */
 export interface HostJudge {
   readonly idOf: (evidence: Uint8Array) => Digest;
-  /** `orderedMs` is the order time at which the evidence is executed, POSIX milliseconds. */
-  readonly judge: (evidence: Uint8Array, orderedMs: number) => Result<Conviction>;
+  /** `ordered` says by which rules the evidence is executed. */
+  readonly judge: (evidence: Uint8Array, ordered: RuleContext) => Result<Conviction>;
   readonly statement: (wire: Uint8Array) => Result<SignedStatement>;
   /** Identity of the other group of the split that this one came from, by its founding document. */
   readonly sibling: (wire: Uint8Array) => Result<Digest>;
@@ -106,7 +107,7 @@ export function onEvidence(wire: Uint8Array, reporter: Author, context: Context)
   const { state, get, court } = context;
   if (wire.length > limits.evidenceBytesMax) return ignored("EVIDENCE_TOO_LONG");
   if (get(stateKeys.evidence(court.idOf(wire))) !== undefined) return ignored("DUPLICATE_EVIDENCE");
-  const judged = court.judge(wire, state.tsMs);
+  const judged = court.judge(wire, state);
   if (!judged.ok) return ignored("FALSE_EVIDENCE");
   const conviction = judged.value;
   const { culprit, id, of, author } = conviction;

@@ -38,21 +38,20 @@ import { messageKinds, readPolicy, type SignedPolicy } from "./update.ts";
 type Message = Pick<OrderedMessage, "author" | "bytes">;
 
 function viewOf(
-  { tsMs, convicted }: Pick<MirrorState, "tsMs" | "convicted">,
+  { tsMs, protocol, convicted }: Pick<MirrorState, "tsMs" | "protocol" | "convicted">,
   { group, verifier, configuration, algorithms, startMs }: MirrorConfig,
 ): EpochView & { readonly tsMs: number } {
-  return {
-    ...{ group, verifier, configuration, algorithms, startMs, tsMs },
-    convicted: keysOf(convicted, configuration),
-  };
+  const keys = keysOf(convicted, configuration);
+  return { group, verifier, configuration, algorithms, startMs, tsMs, protocol, convicted: keys };
 }
 
 /** Whether a message ordered at this time would end the epoch. In a quiet network a writer has to order one. */
 export function endsAt(
-  { membership, convicted }: Pick<MirrorState, "membership" | "convicted">,
+  state: Pick<MirrorState, "membership" | "protocol" | "convicted">,
   { config, tsMs }: { readonly config: MirrorConfig; readonly tsMs: number },
 ): boolean {
-  return membership.next === undefined && isDue(membership, viewOf({ tsMs, convicted }, config));
+  const { membership } = state;
+  return membership.next === undefined && isDue(membership, viewOf({ ...state, tsMs }, config));
 }
 
 /** Executes what administrators decide and what writers say for the next epoch, on the ledger of one batch. */

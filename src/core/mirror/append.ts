@@ -2,8 +2,8 @@ import {
   assert,
   type Digest,
   fail,
-  flagDays,
   fromHex,
+  hasDatedRule,
   limits,
   ok,
   PublicKey,
@@ -195,7 +195,7 @@ export function placeIn(
 /** The replicated state that a record is executed on. */
 interface Context {
   readonly get: (key: string) => Uint8Array | undefined;
-  readonly state: Pick<MirrorState, "messages" | "appends" | "forgottenMs" | "tsMs">;
+  readonly state: Pick<MirrorState, "messages" | "appends" | "forgottenMs" | "tsMs" | "protocol">;
 }
 
 /**
@@ -267,7 +267,7 @@ function leavingClient({
   const key = stateKeys.appender(PublicKey(toHex(slot)));
   const client = clientIn(get(key));
   if (client?.turn !== state.appends - limits.appendersMax) return undefined;
-  if (state.tsMs < flagDays.forgottenNumbersMs) return { key, untilMs: 0 };
+  if (!hasDatedRule("forgottenNumbersMs", state)) return { key, untilMs: 0 };
   const [highest] = client.window.at(-1) ?? [0];
   // A clock far ahead must not keep others from beginning.
   return { key, untilMs: Math.min(Math.floor(highest / numbersPerMs) + 1, state.tsMs + aheadMs) };

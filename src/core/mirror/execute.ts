@@ -45,6 +45,7 @@ import {
 } from "./policy.ts";
 import { PublishingBudget } from "./publishing-room.ts";
 import { encodeOutcome } from "./records.ts";
+import { onShareKeys } from "./share-keys.ts";
 import { isJointKey, isOwnConflict, rulesInForce, unsignedUntil } from "./signature-wait.ts";
 import type { SignedTogether } from "./signings.ts";
 import { hourOf, type MirrorState, type PendingUpdate, waitedMs } from "./state.ts";
@@ -197,6 +198,8 @@ class Execution {
         return yield* this.#embargoes.onShare(message);
       case messageKinds.joint:
         return yield* this.#onJoint(message);
+      case messageKinds.shareKeys:
+        return onShareKeys(message, this.#ledger, this.#config);
       case messageKinds.policy:
         return new Administration(this.#ledger, this.#config).onPolicy(message);
       case messageKinds.change:
@@ -329,7 +332,7 @@ class Execution {
 
   *#onJoint(message: OrderedMessage): Executing<void> {
     // As older releases do.
-    if (!this.#config.hasJointKeys(this.#ledger.state.tsMs))
+    if (!this.#config.hasJointKeys(this.#ledger.state))
       return this.#ledger.ignore("UNKNOWN_MESSAGE", message.author);
     const signed = yield* this.#joint.onWord(message);
     if (signed !== undefined) yield* this.#publishTogether(signed, message.author);
@@ -449,7 +452,7 @@ class Execution {
   }
 
   get #hasEmbargoes(): boolean {
-    return this.#config.hasEmbargoes(this.#ledger.state.tsMs);
+    return this.#config.hasEmbargoes(this.#ledger.state);
   }
 
   /** Whether enough writers hold the update and enough publishers signed it. */

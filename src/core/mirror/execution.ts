@@ -1,4 +1,4 @@
-import type { Author, Digest, Height, PublicKey } from "../base/index.ts";
+import type { Author, Digest, Height, PublicKey, RuleContext } from "../base/index.ts";
 import type { EpochConfiguration, SnapshotRef } from "../committee/index.ts";
 import type { Algorithm } from "../consensus/index.ts";
 import type { Verifier } from "../crypto/index.ts";
@@ -53,10 +53,10 @@ export interface MirrorConfig {
   readonly algorithms: readonly Algorithm[];
   /** Order time at which the epoch began, milliseconds. */
   readonly startMs: number;
-  /** Whether updates may be sealed at an order time. */
-  readonly hasEmbargoes: (tsMs: number) => boolean;
+  /** Whether updates may be sealed. */
+  readonly hasEmbargoes: (at: RuleContext) => boolean;
   /** Whether the writers may hold keys together. */
-  readonly hasJointKeys: (tsMs: number) => boolean;
+  readonly hasJointKeys: (at: RuleContext) => boolean;
   /** The writer with this node key. */
   readonly authorOf: (key: PublicKey) => Author | undefined;
 }

@@ -157,10 +157,11 @@ export class JointKeys {
 
   /** Why the writers cannot hold a key of this name. */
   #faultOf(name: string): string | undefined {
-    const { jointKeys, policy, tsMs } = this.#ledger.state;
+    const { jointKeys, policy } = this.#ledger.state;
     const isFull =
       jointKeys.size >= limits.jointKeysMax || policy.publishers.length >= limits.publishersMax;
-    if (!this.#config.hasJointKeys(tsMs)) return "this network takes no joint keys yet";
+    if (!this.#config.hasJointKeys(this.#ledger.state))
+      return "this network takes no joint keys yet; run: smalti epoch upgrade";
     if (!isPlainTreeName(name)) return `${JSON.stringify(name)} is no name for a key`;
     if (jointKeys.has(name)) return `there is a joint key ${name} already`;
     if (isFull) return "there are too many joint keys or publishers";

@@ -29,6 +29,7 @@ import {
   type CommitteeChange,
   changeRecordShape,
   changeRecordValue,
+  decidersOf,
   type EpochConfiguration,
   type FreshKeys,
   isAtOnce,
@@ -39,7 +40,9 @@ import {
   type Present,
   plan,
   type SnapshotRef,
+  supportersOf,
 } from "../committee/index.ts";
+import { quorumOf } from "../consensus/index.ts";
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
 
 /** Reconfiguration by ordered messages: changes that administrators sign, and what writers say for the next epoch. */
@@ -115,7 +118,7 @@ function signersOf(
   { id, record: { change }, signatures }: SignedChange,
   { configuration, verifier }: Pick<EpochView, "configuration" | "verifier">,
 ): readonly PublicKey[] {
-  const may = new Set(configuration.administrators);
+  const may = new Set(decidersOf(configuration, change).administrators);
   if (change.kind === "administrators") for (const key of change.administrators) may.add(key);
   const message = signingBytes("change", id);
   // Keys that may not sign cost no verification.
@@ -135,7 +138,11 @@ export type Decision =
   /** It takes effect at once. */
   | { readonly kind: "done"; readonly membership: Membership; readonly change: CommitteeChange };
 
-/** Executes an ordered change. Faults: those of `approve`; NOT_POSSESSED where a joining host lacks one of its keys. */
+/**
+ * Executes an ordered change. Faults: those of `approve`; NOT_POSSESSED where a joining host lacks one of its keys;
+ * NOT_SUPPORTED where too few writers support a protocol version. A fault leaves no trace, so released hosts, which
+ * ignore every upgrade, stay in step until a quorum can go on without them.
+ */
 export function decide(
   membership: Membership,
   signed: SignedChange,
@@ -146,6 +153,11 @@ export function decide(
   const signers = signersOf(signed, view);
   if (signers.length > 0 && !isPossessed(change, view))
     return fail("NOT_POSSESSED", "the joining host has not signed with all its keys");
+  if (signers.length > 0 && !isSupported(change, view))
+    return fail(
+      "NOT_SUPPORTED",
+      "fewer than a quorum of the writers support this protocol version",
+    );
   const approved = approve(membership, { id, change, nonce, untilMs, signers }, view);
   if (!approved.ok) return approved;
   assert(signers.length > 0, "nothing is decided without a new signature");
@@ -153,12 +165,19 @@ export function decide(
   const { membership: after } = approved.value;
   assert(!after.proposals.has(id), "a decided change waits for no signatures");
   if (isAtOnce(change)) return ok({ kind: "done", membership: after, change });
-  if (change.kind !== "end-epoch")
-    return ok({ kind: "planned", membership: plan(after, { id, change }) });
-  const next = nextEpoch(after, view);
+  const planned = change.kind === "end-epoch" ? after : plan(after, { id, change });
+  // Without administrators, no other change could end the epoch.
+  if (change.kind !== "end-epoch" && view.configuration.administrators.length > 0)
+    return ok({ kind: "planned", membership: planned });
+  const next = nextEpoch(planned, view);
   if (!next.ok) return ok({ kind: "refused", membership: after, fault: next.error });
   const endingMs = after.endingMs ?? view.tsMs;
-  return ok({ kind: "planned", membership: { ...after, endingMs } });
+  return ok({ kind: "planned", membership: { ...planned, endingMs } });
+}
+
+function isSupported(change: CommitteeChange, view: EpochView): boolean {
+  if (change.kind !== "upgrade") return true;
+  return supportersOf(change, view).length >= quorumOf(view.configuration.faults);
 }
 
 function isPossessed(change: CommitteeChange, { group, verifier }: EpochView): boolean {

@@ -1,4 +1,4 @@
-import { assert, fromHex, limits, type Result } from "../base/index.ts";
+import { assert, fail, fromHex, limits, ok, protocolVersions, type Result } from "../base/index.ts";
 import {
   bytes,
   digest,
@@ -96,13 +96,15 @@ export function isSlice([key]: SnapshotEntry): boolean {
 export interface SnapshotList {
   /** The epoch that begins with this state. */
   readonly epoch: number;
+  /** Protocol version of the state; `undefined` means 1. A release that does not know it cannot read the pieces. */
+  readonly protocol?: number;
   readonly pieces: readonly SnapshotRef[];
 }
 
 /** The bytes of a list. A quorum names a snapshot by their digest and length. */
-export function encodeSnapshotList({ epoch, pieces }: SnapshotList): Uint8Array {
+export function encodeSnapshotList({ epoch, protocol = 1, pieces }: SnapshotList): Uint8Array {
   assert(pieces.length <= limits.snapshotPiecesMax, "a list keeps within the bound of its readers");
-  return encode([1, epoch, pieces.map((piece) => [fromHex(piece.digest), piece.bytes])]);
+  return encode([protocol, epoch, pieces.map((piece) => [fromHex(piece.digest), piece.bytes])]);
 }
 
 /** The digest and length of a list, or of a piece. */
@@ -122,19 +124,26 @@ const refShape =
   };
 const pieceShape = refShape(limits.snapshotPieceBytesMax);
 
-/** Reads {@link encodeSnapshotList}. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads {@link encodeSnapshotList}. Faults: MALFORMED_*, NOT_CANONICAL, UPGRADE_REQUIRED. */
 export function readSnapshotList(encoded: Uint8Array): Result<SnapshotList> {
-  return read(
+  const decoded = read(
     encoded,
     (value, what) => {
       const [version, epoch, pieces] = fields(3)(value, what);
-      require(version === 1, `${what} is of version 1`);
       return {
+        protocol: natural(protocolVersions.max)(version, `${what}.protocol`),
         epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
         pieces: list(pieceShape, limits.snapshotPiecesMax)(pieces, `${what}.pieces`),
       };
     },
     "list of pieces",
+  );
+  if (!decoded.ok) return decoded;
+  const { protocol } = decoded.value;
+  if (protocol <= protocolVersions.newest) return ok(decoded.value);
+  return fail(
+    "UPGRADE_REQUIRED",
+    `the network runs protocol version ${protocol}; upgrade smalti to a release that supports it`,
   );
 }
 

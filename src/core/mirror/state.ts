@@ -6,6 +6,7 @@ import {
   Height,
   limits,
   type PublicKey,
+  protocolVersions,
   Author as toAuthor,
 } from "../base/index.ts";
 import {
@@ -28,6 +29,7 @@ import {
   type Membership,
   membershipShape,
   membershipValue,
+  releaseShape,
 } from "../committee/index.ts";
 import { emptyFrontier, type Frontier } from "../crypto/index.ts";
 import { matrixOf, type OpinionMatrix, statementShape, statementValue } from "../opinion/index.ts";
@@ -41,6 +43,7 @@ import {
   openSigningValue,
 } from "./joint-state.ts";
 import { type Policy, policyStateShape, policyValue } from "./policy.ts";
+import { type ShareKeys, shareKeysShape, shareKeysValue } from "./share-keys-codec.ts";
 
 /** An accepted update that is not finished yet. */
 export interface PendingUpdate {
@@ -63,6 +66,10 @@ export const waitedMs = 1;
 
 /** The replicated state between two commits: small, immutable, the same at every correct host. */
 export interface MirrorState {
+  /** Protocol version of the epoch. Released clients cannot read a configuration with another field, so it is here. */
+  readonly protocol: number;
+  /** The first release that supports that version, as the upgrade named it; "" if there was no upgrade. */
+  readonly protocolRelease: string;
   readonly height: Height;
   readonly trees: Digest | undefined;
   readonly policy: Policy;
@@ -98,6 +105,8 @@ export interface MirrorState {
   readonly jointKeys: ReadonlyMap<string, JointKey>;
   /** Requests for signatures by joint keys, in their order. */
   readonly signings: ReadonlyMap<Digest, OpenSigning>;
+  /** The keys to which shares are encrypted, by the block key of their writer. */
+  readonly shareKeys: ReadonlyMap<PublicKey, ShareKeys>;
 }
 
 /** Other groups that can be admitted. A split adds one at most. */
@@ -115,11 +124,15 @@ export interface MirrorGenesis {
   readonly policy: Policy;
   readonly commit: Digest;
   readonly timeMs: number;
+  /** `undefined` means version 1. */
+  readonly protocol?: number | undefined;
 }
 
 /** The replicated state before the first batch. */
-export function genesisState({ policy, commit, timeMs }: MirrorGenesis): MirrorState {
+export function genesisState({ policy, commit, timeMs, protocol }: MirrorGenesis): MirrorState {
   return {
+    protocol: protocol ?? protocolVersions.oldest,
+    protocolRelease: "",
     height: Height(0),
     trees: undefined,
     policy,
@@ -140,6 +153,7 @@ export function genesisState({ policy, commit, timeMs }: MirrorGenesis): MirrorS
     embargoes: new Map(),
     jointKeys: new Map(),
     signings: new Map(),
+    shareKeys: new Map(),
   };
 }
 
@@ -224,12 +238,15 @@ export function encodeState(state: MirrorState): Uint8Array {
 }
 
 /** What later releases added. It is left out at the end, so that a state without it keeps its encoding. */
-function later({ membership, embargoes, jointKeys, signings }: MirrorState): readonly Value[] {
+function later(state: MirrorState): readonly Value[] {
+  const { membership, embargoes, jointKeys, signings, protocol, protocolRelease } = state;
   const values: Value[] = [
     membership === emptyMembership ? null : membershipValue(membership),
     [...embargoes].map(([id, embargo]) => embargoValue(id, embargo)),
     [...jointKeys].map(jointKeyValue),
     [...signings].map(openSigningValue),
+    protocol === protocolVersions.oldest ? null : [protocol, protocolRelease],
+    [...state.shareKeys.values()].map(shareKeysValue),
   ];
   const isNothing = (value: Value | undefined): boolean =>
     value === null || (Array.isArray(value) && value.length === 0);
@@ -260,13 +277,14 @@ const readerProofsShape: Shape<readonly [Author, number]> = (value, what) => {
 };
 
 const stateShape: Shape<MirrorState> = (value, what) => {
-  const [height, trees, policy, commit, tsMs, messages, log, ...more] = fields(13, 5)(value, what);
+  const [height, trees, policy, commit, tsMs, messages, log, ...more] = fields(13, 7)(value, what);
   const [opinions, convicted, readerProofs, origins, pending, checkpointMs, taken, ...later] = more;
-  const [coming = null, embargoes = [], jointKeys = [], signings = []] = later;
+  const [coming = null, embargoes = [], jointKeys = [], signings = [], protocol, keys = []] = later;
   const [messageCount, appends, forgottenMs = 0] = fields(2, 1)(messages, `${what}.messages`);
   const [index, hash] = fields(2)(commit, `${what}.commit`);
   const [size, hashes] = fields(2)(log, `${what}.log`);
   return {
+    ...protocolShape(protocol, `${what}.protocol`),
     height: Height(natural()(height, `${what}.height`)),
     trees: optional(digest)(trees, `${what}.trees`) ?? undefined,
     policy: policyShape(policy, `${what}.policy`),
@@ -299,7 +317,21 @@ const stateShape: Shape<MirrorState> = (value, what) => {
     embargoes: new Map(list(embargoShape, limits.embargoesMax)(embargoes, `${what}.embargoes`)),
     jointKeys: new Map(list(jointKeyShape, limits.jointKeysMax)(jointKeys, `${what}.jointKeys`)),
     signings: new Map(list(openSigningShape, limits.signingsMax)(signings, `${what}.signings`)),
+    shareKeys: shareKeysByWriter(keys, `${what}.shareKeys`),
   };
+};
+
+const protocolShape: Shape<Pick<MirrorState, "protocol" | "protocolRelease">> = (value, what) => {
+  const [version, release] = fields(2)(value ?? [protocolVersions.oldest, ""], what);
+  return {
+    protocol: natural(protocolVersions.max)(version, `${what}.version`),
+    protocolRelease: releaseShape(release, `${what}.release`),
+  };
+};
+
+const shareKeysByWriter: Shape<MirrorState["shareKeys"]> = (value, what) => {
+  const announced = list(shareKeysShape, limits.committeeWritersMax)(value, what);
+  return new Map(announced.map((keys) => [keys.blockKey, keys]));
 };
 
 const takenShape: Shape<MirrorState["taken"]> = (value, what) => {

@@ -65,6 +65,8 @@ export const messageKinds = {
   share: 16,
   /** What a writer says about its share in a joint key: see {@link JointWord}. */
   joint: 17,
+  /** The keys to which shares for a writer are encrypted: see {@link ShareKeys}. From protocol version 2 on. */
+  shareKeys: 18,
 } as const;
 
 const kindNumbers = Object.values(messageKinds);

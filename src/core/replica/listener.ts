@@ -334,6 +334,8 @@ export class Listener {
 function listenerState(state: MirrorState): MirrorState {
   const { policy } = state;
   return {
+    protocol: state.protocol,
+    protocolRelease: state.protocolRelease,
     commit: state.commit,
     tsMs: state.tsMs,
     messages: state.messages,
@@ -354,6 +356,7 @@ function listenerState(state: MirrorState): MirrorState {
     embargoes: new Map(),
     jointKeys: new Map(),
     signings: new Map(),
+    shareKeys: new Map(),
   } satisfies Required<MirrorState>;
 }
 

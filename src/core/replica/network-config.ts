@@ -1,4 +1,9 @@
-import { evidenceId, evidenceKinds, judge, misbehavioursOf } from "../accountability/index.ts";
+import {
+  evidenceId,
+  evidenceKinds,
+  judgeOrdered,
+  misbehavioursOf,
+} from "../accountability/index.ts";
 import { assert, type Digest, fail, ok, type Result } from "../base/index.ts";
 import { firstEpochOf, knowsEmbargoes, knowsJointKeys, type Network } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
@@ -22,8 +27,8 @@ export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConf
     court: {
       idOf: evidenceId,
       statement: (wire) => readStatement(wire, network, verifier),
-      judge: (wire, orderedMs) => {
-        const verdict = judge(wire, { ...court, orderedMs });
+      judge: (wire, ordered) => {
+        const verdict = judgeOrdered(wire, { ...court, ordered });
         return verdict.ok ? ok({ ...verdict.value, of: codeOf(verdict.value.kind) }) : verdict;
       },
       sibling: (wire) => siblingOf(wire, network, verifier),
@@ -32,8 +37,8 @@ export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConf
     configurationDigest: network.configurationDigest,
     algorithms: network.algorithms,
     startMs: network.startMs,
-    hasEmbargoes: (tsMs) => knowsEmbargoes(network, tsMs),
-    hasJointKeys: (tsMs) => knowsJointKeys(network, tsMs),
+    hasEmbargoes: (at) => knowsEmbargoes(network, at),
+    hasJointKeys: (at) => knowsJointKeys(network, at),
     authorOf: (key) => network.writers.find(({ nodeKey }) => nodeKey === key)?.index,
   };
 }
@@ -41,11 +46,12 @@ export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConf
 /** Returns the replicated state before the first batch. */
 export function initialState(network: Network): MirrorState {
   assert(network.parent === undefined, "only a genesis begins with an empty log");
-  const { administrators, publishers, timeMs } = network.genesis;
+  const { administrators, publishers, timeMs, protocol } = network.genesis;
   return genesisState({
     policy: { version: 0, administrators, publishers },
     commit: network.consensus.genesisDigest,
     timeMs,
+    protocol,
   });
 }
 

@@ -1,4 +1,4 @@
-import { type Author, assert, type Digest, flagDays } from "../base/index.ts";
+import { type Author, assert, type Digest, hasDatedRule } from "../base/index.ts";
 import { emptyMembership, type Network, nextEpoch, type Proposal } from "../committee/index.ts";
 import { keysOf, type MirrorState, withLeaf } from "../mirror/index.ts";
 
@@ -43,8 +43,10 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
   const { administrators } = configuration;
   const { configuration: before, algorithms } = parent.network;
   const convicted = keysOf(state.convicted, before);
-  const { tsMs } = state;
-  const ended = nextEpoch(membership, { configuration: before, algorithms, convicted, tsMs });
+  const { tsMs, protocol } = state;
+  const present = { configuration: before, algorithms, convicted, tsMs, protocol };
+  const ended = nextEpoch(membership, present);
+  const upgrade = ended.ok ? ended.value.upgrade : undefined;
   const planned = ended.ok ? ended.value.waiting : [];
   assert(planned.length <= membership.planned.length, "what waits was planned before");
   const isByAdministrator = ([, { proposer }]: readonly [Digest, Proposal]): boolean =>
@@ -52,6 +54,8 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
   const proposals = new Map([...membership.proposals].filter(isByAdministrator));
   return {
     ...withNewPlaces(state, network),
+    protocol: upgrade?.version ?? protocol,
+    protocolRelease: upgrade?.release ?? state.protocolRelease,
     membership: { ...emptyMembership, planned, proposals },
   };
 }
@@ -78,7 +82,7 @@ export function refoundedState(
   });
   const begun = withNewPlaces(state, network);
   // Hosts may remember different clients of the broadcast beyond the checkpoint, so all begin with none.
-  const forgottenMs = timeMs < flagDays.forgottenNumbersMs ? 0 : timeMs;
+  const forgottenMs = hasDatedRule("forgottenNumbersMs", { ...state, tsMs: timeMs }) ? timeMs : 0;
   const clients = { appends: 0, forgottenMs };
   return { writes, state: { ...begun, ...clients, log, membership: emptyMembership } };
 }

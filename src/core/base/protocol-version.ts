@@ -1,0 +1,47 @@
+import { flagDays } from "./flag-days.ts";
+
+/**
+ * The protocol versions that this release can execute. A version fixes what every ordered message does. A network
+ * changes it only at the start of an epoch, by an administrators' change (`docs/operating/upgrade.md`).
+ */
+export const protocolVersions = {
+  /** Every network whose genesis names no version starts here. */
+  oldest: 1,
+  newest: 2,
+  /** The first release that supports the newest version. */
+  newestSince: "0.3.0",
+  /** The highest number that a message, a state or a genesis can name. */
+  max: 65_535,
+} as const;
+
+/** What selects the rules of execution. The replicated state has both fields. */
+export interface RuleContext {
+  /** Protocol version of the epoch. */
+  readonly protocol: number;
+  /** Order time, POSIX milliseconds. */
+  readonly tsMs: number;
+}
+
+/** The protocol version that introduced each rule. */
+const introducedIn = {
+  /** Shares are encrypted to dedicated keys, and threshold keys use the DKG of `docs/spec/threshold-keys.md`. */
+  shareKeys: 2,
+  /** A batch takes effect only if everything that it wrote can be decoded again. */
+  checkedWrites: 2,
+} as const;
+
+/** Whether a protocol version has a rule. */
+export function hasRule(
+  rule: keyof typeof introducedIn,
+  { protocol }: Pick<RuleContext, "protocol">,
+): boolean {
+  return protocol >= introducedIn[rule];
+}
+
+/** Whether one of the six dated rules applies: always from version 2 on, and in version 1 from its date on. */
+export function hasDatedRule(
+  rule: keyof typeof flagDays,
+  { protocol, tsMs }: RuleContext,
+): boolean {
+  return protocol > protocolVersions.oldest || tsMs >= flagDays[rule];
+}
