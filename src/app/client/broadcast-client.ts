@@ -83,14 +83,17 @@ const tailShape: Shape<TailFrame> = (value, what) => {
   };
 };
 
-/** Yields batches of messages from an index on, until `signal` aborts. The order is the host's word. */
+/** Hosts send a frame every 15 s, so a stream that is silent for this long has lost its connection. Milliseconds. */
+const tailTimeoutMs = 40_000;
+
+/** Yields batches of messages from an index on, until `signal` aborts. The order is the host's word. Throws SILENT. */
 async function* tailBatches(
   host: string,
   from: number,
   signal?: AbortSignal,
 ): AsyncGenerator<TailFrame> {
   const { body } = await ask(`${host}/.smalti/v1/log?from=${from}`, {
-    patienceMs: 0,
+    patienceMs: tailTimeoutMs,
     ...(signal === undefined ? {} : { signal }),
   });
   for await (const bytes of readFrames(body, limits.frameBytesMax)) {
@@ -100,17 +103,32 @@ async function* tailBatches(
   }
 }
 
-/** Yields messages from an index on, one by one. */
+/** Yields messages from an index on, one by one. Reconnects if the stream falls silent. */
 export async function* tailMessages(
   host: string,
   from: number,
   signal?: AbortSignal,
 ): AsyncGenerator<LoggedMessage> {
-  for await (const { first, segments } of tailBatches(host, from, signal)) {
-    let index = first;
-    for (const segment of segments)
-      for (const bytes of messagesOf(segment)) yield { index: index++, bytes };
+  for (let next = from; ; ) {
+    let hasResponded = false;
+    try {
+      for await (const frame of tailBatches(host, next, signal)) {
+        hasResponded = true;
+        next = frame.first;
+        for (const bytes of messagesIn(frame)) yield { index: next++, bytes };
+      }
+      return;
+    } catch (error) {
+      if (!isSilence(error) || !hasResponded) throw error;
+    }
   }
+}
+
+const isSilence = (error: unknown): boolean =>
+  error instanceof CodedError && error.code === "SILENT";
+
+function* messagesIn({ segments }: TailFrame): Generator<Uint8Array> {
+  for (const segment of segments) yield* messagesOf(segment);
 }
 
 /** Milliseconds after which a server that does not answer a small request is replaced. */

@@ -51,14 +51,30 @@ export async function exchange(url: string, question: Question): Promise<Answer>
       return await answerTo(asked, question);
     } catch (error) {
       asked.destroy();
+      const code = asked.reusedSocket && (error as NodeJS.ErrnoException | null)?.code;
+      if (code === "SILENT") closeIdleConnections(url);
       // The server closed an idle connection while the request was on its way. Retry until a new connection is used.
       // The server may have seen the request, so retry only idempotent ones (RFC 9110 §9.2.2).
-      const isStale =
-        asked.reusedSocket && (error as NodeJS.ErrnoException | null)?.code === "ECONNRESET";
-      const isSafe = question.method !== "POST" && !isStream(question.body);
-      if (!isStale || !isSafe) throw error;
+      if (code !== "ECONNRESET" || !isRepeatable(question)) throw error;
     }
   }
+}
+
+function isRepeatable({ method, body }: Question): boolean {
+  return method !== "POST" && !isStream(body);
+}
+
+/**
+ * Closes the pooled connections to a server after one of them fell silent. If a NAT forgot that one, it forgot the others
+ * too, and each would cost a timeout.
+ */
+function closeIdleConnections(url: string): void {
+  const { port, protocol } = new URL(url);
+  const name = `${hostOf(url)}:${port || (protocol === "https:" ? 443 : 80)}:`;
+  const idle = [...Object.values(agents), ...Object.values(secureAgents ?? {})]
+    .flatMap((agent) => Object.entries(agent.freeSockets))
+    .flatMap(([pool, sockets = []]) => (pool.startsWith(name) ? sockets : []));
+  for (const socket of idle) socket.destroy();
 }
 
 const dropBytesMax = 128 * 1024;

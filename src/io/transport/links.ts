@@ -11,6 +11,7 @@ import {
 } from "../../core/base/index.ts";
 import { type Certificate, selfSigned } from "./certificate.ts";
 import { FrameReader, framed } from "./frames.ts";
+import { Heartbeats, type Liveness, livenessTickMs, Probes } from "./liveness.ts";
 
 /** A writer to link to. */
 export interface LinkPeer {
@@ -45,12 +46,15 @@ const longestBackoffMs = 1000;
 const strangersMax = 64;
 /** New links per peer: each one costs a greeting and an answer to what the peer lacks. */
 const linksOfPeer = { everyMs: 1000, atOnce: 8 };
-const protocol = "smalti/1";
+/** The ALPN name with which both ends promise heartbeats. */
+const withHeartbeats = "smalti/1+heartbeat";
+const protocols = [withHeartbeats, "smalti/1"];
 
 interface Link {
   readonly socket: TLSSocket;
   readonly peer: Author;
   readonly session: number;
+  readonly liveness: Liveness;
 }
 
 /** Opens the links between writers. They use TLS 1.3, and both ends prove the identity that the configuration names. */
@@ -83,6 +87,7 @@ export class Links {
   readonly #adopted = new Allowance<Author>(linksOfPeer);
   readonly #connecting = new Set<TLSSocket>();
   readonly #unproven = new Set<Socket>();
+  #livenessTimer: NodeJS.Timeout | undefined;
   #sessions = 0;
   #sentBytes = 0;
   #isClosed = false;
@@ -109,7 +114,7 @@ export class Links {
         // Certificates are self-signed. Their keys are compared instead.
         rejectUnauthorized: false,
         handshakeTimeout: handshakeMs,
-        ALPNProtocols: [protocol],
+        ALPNProtocols: protocols,
       },
       (socket) => this.#onIncoming(socket),
     );
@@ -126,6 +131,7 @@ export class Links {
       this.#server.once("error", reject);
       this.#server.listen(this.#listen.port, this.#listen.host, () => resolve());
     });
+    this.#livenessTimer = setInterval(() => this.#checkLiveness(), livenessTickMs);
     for (const peer of this.#peers) if (peer.author > this.#self) this.#dial(peer, firstBackoffMs);
   }
 
@@ -135,7 +141,7 @@ export class Links {
     return typeof address === "object" && address !== null ? address.port : 0;
   }
 
-  /** Bytes sent on all links so far, before TLS. */
+  /** Bytes of the host's frames that were sent on all links so far, before TLS. */
   get sentBytes(): number {
     return this.#sentBytes;
   }
@@ -143,18 +149,18 @@ export class Links {
   /** Sends a frame on a link, if it is still up. Drops the link if the peer reads too slowly. */
   send({ peer, session }: LinkName, frame: Uint8Array): void {
     const link = this.#links.get(peer);
-    if (link?.session === session) this.#write(link, framed(frame));
+    if (link?.session === session) this.#write(link, frame, framed(frame));
   }
 
   broadcast(to: readonly LinkName[], frame: Uint8Array): void {
     const parts = framed(frame);
     for (const { peer, session } of to) {
       const link = this.#links.get(peer);
-      if (link?.session === session) this.#write(link, parts);
+      if (link?.session === session) this.#write(link, frame, parts);
     }
   }
 
-  #write(link: Link, parts: readonly Uint8Array[]): void {
+  #write(link: Link, frame: Uint8Array, parts: readonly Uint8Array[]): void {
     const length = parts.reduce((sum, part) => sum + part.length, 0);
     if (link.socket.writableLength + length > limits.peerQueueBytesMax)
       return this.#drop(link, "the peer is too slow");
@@ -164,7 +170,18 @@ export class Links {
       process.nextTick(() => link.socket.uncork());
     }
     for (const part of parts) link.socket.write(part);
-    this.#sentBytes += length;
+    link.liveness.onSent(frame);
+    if (frame !== link.liveness.keepAliveFrame) this.#sentBytes += length;
+  }
+
+  /** Keeps idle links alive, and drops silent ones. The end that dialled a dropped link dials again. */
+  #checkLiveness(): void {
+    for (const link of this.#links.values()) {
+      const { keepAliveFrame } = link.liveness;
+      const action = link.liveness.tick(!link.socket.isPaused());
+      if (action === "send") this.#write(link, keepAliveFrame, framed(keepAliveFrame));
+      if (action === "drop") this.#drop(link, "the peer is silent");
+    }
   }
 
   /** Resumes reading from a peer, since few of its frames wait to be processed. */
@@ -181,6 +198,7 @@ export class Links {
 
   async close(): Promise<void> {
     this.#isClosed = true;
+    clearInterval(this.#livenessTimer);
     for (const timer of this.#timers.values()) clearTimeout(timer);
     for (const socket of [...this.#connecting, ...this.#unproven]) socket.destroy();
     for (const link of this.#links.values()) link.socket.destroy();
@@ -200,7 +218,7 @@ export class Links {
       ...this.#certificate,
       minVersion: "TLSv1.3",
       rejectUnauthorized: false,
-      ALPNProtocols: [protocol],
+      ALPNProtocols: protocols,
     });
     this.#connecting.add(socket);
     socket.setTimeout(handshakeMs, () =>
@@ -271,16 +289,19 @@ export class Links {
     }
     const old = this.#links.get(peer);
     if (old !== undefined) this.#drop(old, "replaced by a newer link");
-    const link: Link = { socket, peer, session: ++this.#sessions };
+    const liveness = socket.alpnProtocol === withHeartbeats ? new Heartbeats() : new Probes();
+    const link: Link = { socket, peer, session: ++this.#sessions, liveness };
     this.#links.set(peer, link);
     socket.setNoDelay(true);
     socket.setKeepAlive(true, 10_000);
     const reader = new FrameReader();
     socket.on("data", (chunk: Buffer) => {
+      liveness.onBytes();
       const read = reader.push(chunk);
       if ("fault" in read) return this.#drop(link, read.fault);
       let queued = 0;
-      for (const frame of read.frames) queued = this.#events.frame(peer, frame);
+      for (const frame of read.frames)
+        if (liveness.onFrame(frame)) queued = this.#events.frame(peer, frame);
       if (queued > limits.peerInboxBytesMax) socket.pause();
     });
     socket.once("close", () => this.#drop(link, "closed"));
