@@ -10,9 +10,10 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { Page } from "../support/page.ts";
 import { needTools, runTool } from "../support/tools.ts";
 
 const project = fileURLToPath(new URL("../../..", import.meta.url));
@@ -30,6 +31,24 @@ async function must(
   const { code, stdout, stderr } = await runTool(tool, args, { cwd, timeoutMs });
   assert.equal(code, 0, `${tool} ${args.join(" ")}\n${stdout.slice(-4000)}${stderr.slice(-4000)}`);
   return stdout;
+}
+
+/** Returns shell functions with the commands of the manual for a server. */
+function commandsOfManual(): string {
+  const page = new Page("docs/operating/README.md");
+  const functions = {
+    install: page.next("debian"),
+    init: page.next("debian"),
+    enable: page.next("debian"),
+    log: page.inText("journalctl"),
+    check: page.inText("curl"),
+    restart: page.inText("systemctl restart"),
+    remove: page.inText("apt remove"),
+    purge: page.inText("apt purge"),
+  };
+  return Object.entries(functions)
+    .map(([name, commands]) => `manual_${name}() {\n${commands.join("\n")}\n}\n`)
+    .join("");
 }
 
 /** Debian's minimum in a directory of its own. What this machine has installed is not there. */
@@ -52,6 +71,7 @@ describe("the Debian package", () => {
     deb = built.trim();
     cpSync("/etc/apt/apt.conf.d", join(root, "etc/apt/apt.conf.d"), { recursive: true });
     cpSync(deb, join(root, "root/smalti.deb"));
+    cpSync(deb, join(root, "root", basename(deb)));
   });
   after(() => {
     for (const path of [work, `/run/systemd/nspawn/propagate/${machine}`])
@@ -93,7 +113,12 @@ describe("the Debian package", () => {
   test("an ordinary user runs a network, publishes, fetches and verifies, without anything else", async () => {
     // Without a network, nothing can be downloaded.
     const alone = "--private-network";
-    await shell("apt-get install -y /root/smalti.deb; useradd --create-home somebody", alone);
+    // The manual's commands ask for a confirmation.
+    writeFileSync(join(root, "etc/apt/apt.conf.d/yes"), 'APT::Get::Assume-Yes "true";\n');
+    await shell(
+      `${commandsOfManual()} cd /root; manual_install; useradd --create-home somebody`,
+      alone,
+    );
     const said = await shell(script("network"), alone, "--user=somebody");
     assert.match(said, /receipt verified/);
     assert.match(said, /verified 2 files of handbook/);
@@ -101,7 +126,7 @@ describe("the Debian package", () => {
   });
 
   test("shells find their completion, and systemd accepts the service", async () => {
-    const packages = "systemd-sysv dbus bash-completion fish zsh";
+    const packages = "systemd-sysv dbus curl bash-completion fish zsh";
     await shell(`export DEBIAN_FRONTEND=noninteractive; apt-get update -qq
       apt-get install -y -qq --no-install-recommends ${packages}`);
     assert.equal(await shell("systemd-analyze verify --man=no smalti@a.service 2>&1"), "");
@@ -115,6 +140,7 @@ describe("the Debian package", () => {
 
   test("the service runs hosts; keys and data outlast the package", async () => {
     writeFileSync(join(root, "root/service.sh"), script("service"));
+    writeFileSync(join(root, "root/manual.sh"), commandsOfManual());
     const unit = `[Service]
 Type=oneshot
 ExecStart=/bin/bash -eu /root/service.sh
@@ -129,6 +155,8 @@ ExecStopPost=/bin/systemctl start --no-block poweroff.target
       readFileSync(join(root, "root/said"), "utf8").trim().split("\n"),
       [
         "in the journal: host started",
+        "the mirror of the manual: active after 0 restarts, serves docs",
+        "after SIGHUP and SIGUSR1: the same process, 0 debuggers",
         "after a crash: active",
         "after systemctl stop: success",
         "with wrong settings: failed",

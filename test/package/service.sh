@@ -1,4 +1,5 @@
 # Runs hosts as services, then upgrades, removes and purges the package. Prints what became of them.
+. /root/manual.sh
 property() { systemctl show --value --property "$2" "smalti@$1"; }
 homes=/var/lib/smalti
 as_smalti() { runuser -u smalti -- env HOME=$homes SMALTI_HOME=$homes "$@"; }
@@ -9,6 +10,24 @@ systemctl enable --now smalti@{w0,w1,w2,w3}
 until as_smalti smalti status >&2; do :; done
 as_smalti smalti publish /usr/share/doc/smalti docs >&2
 echo "in the journal: $(journalctl --unit smalti@w0 | grep -o 'host started')"
+
+install -m 644 $homes/genesis.json /tmp/genesis.json
+manual_init >&2
+manual_enable
+serves() { curl -sf -o /dev/null http://127.0.0.1:8080/docs/copyright; }
+settle() { until serves || [ "$(property mirror NRestarts)" != 0 ] || [ "$(property mirror ActiveState)" = failed ]; do :; done; }
+settle
+manual_restart
+settle
+manual_log >&2
+manual_check >&2
+echo "the mirror of the manual: $(property mirror ActiveState) after $(property mirror NRestarts) restarts, $(serves && echo serves docs)"
+
+old=$(property mirror MainPID)
+kill -HUP "$old"
+kill -USR1 "$old"
+serves
+[ "$(property mirror MainPID)" = "$old" ] && echo "after SIGHUP and SIGUSR1: the same process, $(manual_log | grep -c Debugger) debuggers"
 
 kill -KILL "$(property w1 MainPID)"
 until [ "$(property w1 NRestarts)" = 1 ] && [ "$(property w1 SubState)" = running ]; do :; done
@@ -30,7 +49,7 @@ echo "after an upgrade with wrong settings: $(property w3 ActiveState)"
 systemctl stop smalti@w1 smalti@w2
 kept() { sums | grep -E '/(w1|w2|w3|keys)/' | sha256sum; }
 before=$(kept)
-apt-get remove -y smalti >&2
+manual_remove >&2
 [ "$(kept)" = "$before" ] && echo "after apt remove: $(property w0 ActiveState), keys and data unchanged"
-apt-get purge -y smalti >&2
+manual_purge >&2
 [ "$(kept)" = "$before" ] && echo "after apt purge: keys and data unchanged"

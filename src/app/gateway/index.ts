@@ -27,12 +27,13 @@ export type {
 } from "./host-api.ts";
 export { hostRoutes } from "./host-routes.ts";
 export { sendThroughBuffer } from "./lent-answers.ts";
+export { listenOn } from "./listen.ts";
 export { logRoutes } from "./log-routes.ts";
 export { messageRoutes } from "./message-routes.ts";
 export { mirrorPages, traceOf } from "./mirror-pages.ts";
 export { outflow } from "./outflow.ts";
 export { heightAt, snapshotsTree } from "./pinned.ts";
-export { configureServer, listenOn, withoutSchemas } from "./server.ts";
+export { configureServer, withoutSchemas } from "./server.ts";
 export type { PlanRow, SplitsReport } from "./split-report.ts";
 export type { TreeHost } from "./tree-host.ts";
 export { treeRoutes } from "./tree-routes.ts";

@@ -94,13 +94,3 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
   );
   return server;
 }
-
-/** Starts to listen and returns the port, which the system may have chosen. */
-export async function listenOn(
-  server: FastifyInstance,
-  listen: { readonly host: string; readonly port: number },
-): Promise<number> {
-  await server.listen({ host: listen.host, port: listen.port });
-  const address = server.server.address();
-  return typeof address === "object" && address !== null ? address.port : listen.port;
-}
