@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { S3mini, S3ServiceError } from "s3mini";
 import { CodedError } from "../../core/base/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
+import { EndlessListingError, listObjects, type Page } from "./s3-listing.ts";
 import { isCompletion, type S3Keys, S3Requests } from "./s3-requests.ts";
 
 /** Address of a bucket, and credentials for it. */
@@ -26,6 +27,8 @@ const attempts = 5;
 /** Half of the longest pause after the first attempt, milliseconds. It doubles with every attempt. */
 const pauseMs = 200;
 const listedAtOnce = 1000;
+/** Longest page of a listing. A key has at most 1024 bytes, and XML may take six for each. */
+const documentBytesMax = 16 * 1024 * 1024;
 /** HTTP status codes of transient errors. */
 const passing: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
 
@@ -34,26 +37,19 @@ export function openS3Bucket(options: S3Options): Bucket {
   const { endpoint, bucket, region } = options;
   const prefix = asInUrl(options.prefix);
   const requests = new S3Requests(options.keys, region);
-  const clientOf = (minPartSize: number): S3mini =>
-    new S3mini({
-      endpoint: `${endpoint.replace(/\/+$/, "")}/${bucket}`,
-      region,
-      // Without keys, it leaves the signature to `fetch`.
-      ...{ accessKeyId: "", secretAccessKey: "" },
-      fetch: async (input, init) =>
-        checked(await requests.fetch(input, init), String(input), init?.method),
-      minPartSize,
-    });
-  const client = clientOf(partBytes);
+  const send: typeof fetch = async (input, init) =>
+    checked(await requests.fetch(input, init), String(input), init?.method);
+  const client = clientOf(options, send);
   const keyOf = (name: string): string => `${prefix}${name}`;
   const where = `${endpoint}/${bucket}`;
+  const pageOf = (query: PageQuery): Promise<Page> => onePage(options, send, query);
   return {
     where,
     close: () => requests.close(),
     put: async (name, { path, bytes }) => {
       await again(requests, where, async () => {
         const isLong = bytes > partBytes * partsMax;
-        const by = isLong ? clientOf(Math.ceil(bytes / partsMax)) : client;
+        const by = isLong ? clientOf(options, send, Math.ceil(bytes / partsMax)) : client;
         const { status } = await by.putAnyObject(
           keyOf(name),
           await openAsBlob(path),
@@ -66,17 +62,16 @@ export function openS3Bucket(options: S3Options): Bucket {
       if (stored !== bytes) throw new BucketError(where, `it has ${stored} bytes of ${name}`);
     },
     get: (name, start, end) =>
-      again(requests, where, () => read(client, keyOf(name), [start, end])),
+      again(requests, where, async () => {
+        const bytes = await read(client, keyOf(name), [start, end]);
+        if (bytes === undefined) await confirmMissing(keyOf(name), where, pageOf);
+        return bytes;
+      }),
     list: async function* () {
-      let from: string | undefined;
-      do {
-        const page = await again(requests, where, () =>
-          pageOf(client, { prefix, count: listedAtOnce, from }),
-        );
-        for (const { Key, Size } of page.objects ?? [])
-          yield { name: Key.slice(prefix.length), bytes: Number(Size) };
-        from = page.nextContinuationToken || undefined;
-      } while (from !== undefined);
+      const pageFrom = (from: string | undefined): Promise<Page> =>
+        again(requests, where, () => pageOf({ prefix, count: listedAtOnce, from }));
+      for await (const { key, bytes } of listObjects(where, pageFrom))
+        yield { name: key.slice(prefix.length), bytes };
     },
     remove: (name) =>
       again(requests, where, async () => {
@@ -86,6 +81,22 @@ export function openS3Bucket(options: S3Options): Bucket {
         });
       }),
   };
+}
+
+function clientOf(
+  { endpoint, bucket, region }: S3Options,
+  send: typeof fetch,
+  minPartSize = partBytes,
+): S3mini {
+  return new S3mini({
+    endpoint: `${endpoint.replace(/\/+$/, "")}/${bucket}`,
+    region,
+    // Without keys, it leaves the signature to `fetch`.
+    accessKeyId: "",
+    secretAccessKey: "",
+    fetch: send,
+    minPartSize,
+  });
 }
 
 async function read(
@@ -98,25 +109,47 @@ async function read(
     return new Uint8Array(await answer.arrayBuffer());
   } catch (error) {
     if (!isMissing(error)) throw error;
+    return undefined;
   }
-  // Some services say so while the disks with the object are away. The list is a second witness.
-  const { objects } = await pageOf(client, { prefix: key, count: 1 });
-  if (objects?.[0]?.Key !== key) return undefined;
+}
+
+/** Some services report an object as missing while its disks are away. The listing is a second witness. */
+async function confirmMissing(
+  key: string,
+  where: string,
+  pageOf: (query: PageQuery) => Promise<Page>,
+): Promise<void> {
+  const first = await listObjects(where, (from) => pageOf({ prefix: key, count: 1, from })).next();
+  if (first.done || first.value.key !== key) return;
   const why = `it lists ${key}, but does not find it; if that lasts, delete the object`;
   throw new CodedError("BUCKET_FAILED", why);
 }
 
-async function pageOf(
-  client: S3mini,
-  {
-    prefix,
-    count,
-    from,
-  }: { readonly prefix: string; readonly count: number; readonly from?: string | undefined },
-): Promise<NonNullable<Awaited<ReturnType<S3mini["listObjectsPaged"]>>>> {
-  const page = await client.listObjectsPaged("/", prefix, count, from);
+interface PageQuery {
+  readonly prefix: string;
+  readonly count: number;
+  /** The continuation token of the previous page. */
+  readonly from: string | undefined;
+}
+
+/**
+ * Requests one page of a listing. The library follows continuation tokens by itself, without a bound, until it has `count`
+ * objects. So its second request gets an empty last page, and the token of that request goes to the caller.
+ */
+async function onePage(options: S3Options, send: typeof fetch, query: PageQuery): Promise<Page> {
+  let sent = 0;
+  let heldToken: string | undefined;
+  const client = clientOf(options, async (input, init) => {
+    if (sent++ === 0) return send(input, init);
+    heldToken = new URL(String(input)).searchParams.get("continuation-token") ?? undefined;
+    return new Response("<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>");
+  });
+  const page = await client.listObjectsPaged("/", query.prefix, query.count, query.from);
   if (page === null || page === undefined) throw new NoBucket();
-  return page;
+  return {
+    objects: (page.objects ?? []).map(({ Key, Size }) => ({ key: Key, bytes: Number(Size) })),
+    nextToken: heldToken ?? (page.nextContinuationToken || undefined),
+  };
 }
 
 /** Returns a prefix as objects get it. Their URLs lose slashes at the start and `./`; the query of a list does not. */
@@ -131,7 +164,7 @@ function asInUrl(prefix: string): string {
 async function checked(answer: Response, url: string, method = "GET"): Promise<Response> {
   const isList = /[?&]list-type=2/.test(url);
   if (!answer.ok || !(isList || isCompletion(method, url))) return answer;
-  const text = await answer.text();
+  const text = await textOf(answer);
   if (isList && !isWholeList(text))
     throw new CodedError("BUCKET_FAILED", "the answer is no list of objects");
   if (!isList && !/<CompleteMultipartUploadResult[\s>]/.test(text))
@@ -140,6 +173,18 @@ async function checked(answer: Response, url: string, method = "GET"): Promise<R
       `it did not join the parts: ${codeIn(text) ?? "no answer"}`,
     );
   return new Response(text, answer);
+}
+
+async function textOf({ body }: Response): Promise<string> {
+  const pieces: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const piece of body ?? []) {
+    bytes += piece.length;
+    if (bytes > documentBytesMax)
+      throw new CodedError("BUCKET_FAILED", `a response is longer than ${documentBytesMax} bytes`);
+    pieces.push(piece);
+  }
+  return new TextDecoder().decode(Buffer.concat(pieces));
 }
 
 function isWholeList(text: string): boolean {
@@ -179,6 +224,7 @@ async function again<T>(
     try {
       return await work();
     } catch (error) {
+      if (error instanceof EndlessListingError) throw error;
       if (!mayPass(error) || attempt === attempts || requests.isClosed)
         throw new BucketError(where, String(error), error);
       await sleep(Math.random() * pauseMs * 2 ** attempt);

@@ -1,0 +1,67 @@
+import { createHash } from "node:crypto";
+import { BucketError } from "../ports/index.ts";
+
+/** Pages of one listing. Full pages hold 100 million objects. */
+const pagesMax = 100_000;
+/** Consecutive empty pages. A service may send some while it skips deleted objects. */
+const emptyPagesMax = 1000;
+/** Pages that end with the same key as an earlier one. */
+const repeatedPagesMax = 8;
+
+/** One response to a request for a listing. */
+export interface Page {
+  readonly objects: readonly { readonly key: string; readonly bytes: number }[];
+  /** `undefined` on the last page. */
+  readonly nextToken: string | undefined;
+}
+
+/** A listing makes no progress. Another attempt would not end either. */
+export class EndlessListingError extends BucketError {
+  constructor(where: string, problem: string) {
+    super(
+      where,
+      `the listing of objects does not end: ${problem}; check that the service, and any proxy before it, supports continuation-token in ListObjectsV2`,
+    );
+  }
+}
+
+/** Yields the objects of all pages. Throws {@link EndlessListingError}, and the errors of `pageFrom`. */
+export async function* listObjects(
+  where: string,
+  pageFrom: (token: string | undefined) => Promise<Page>,
+): AsyncGenerator<Page["objects"][number], void> {
+  const progress = new Progress();
+  for (let token: string | undefined; ; ) {
+    const { objects, nextToken }: Page = await pageFrom(token);
+    yield* objects;
+    if (nextToken === undefined) return;
+    const problem = progress.problemWith(objects.at(-1)?.key, nextToken);
+    if (problem !== undefined) throw new EndlessListingError(where, problem);
+    token = nextToken;
+  }
+}
+
+/** Watches the progress of a listing. It does not rely on sorted keys, which not every service returns. */
+class Progress {
+  /** Hashes, because the service chooses the length of tokens and keys. */
+  readonly #tokens = new Set<string>();
+  readonly #lastKeys = new Set<string>();
+  #emptyPages = 0;
+  #repeatedPages = 0;
+
+  /** Takes a page that announces another one. Returns why the listing must end, if it must. */
+  problemWith(lastKey: string | undefined, nextToken: string): string | undefined {
+    if (!addNew(this.#tokens, nextToken)) return "it repeats a continuation token";
+    if (this.#tokens.size >= pagesMax) return `it has more than ${pagesMax} pages`;
+    this.#emptyPages = lastKey === undefined ? this.#emptyPages + 1 : 0;
+    if (this.#emptyPages > emptyPagesMax) return `${emptyPagesMax} pages in a row are empty`;
+    if (lastKey !== undefined && !addNew(this.#lastKeys, lastKey)) this.#repeatedPages++;
+    return this.#repeatedPages > repeatedPagesMax ? "it repeats the same objects" : undefined;
+  }
+}
+
+/** Adds the hash of a text to a set. Returns false if it was there already. */
+function addNew(hashes: Set<string>, text: string): boolean {
+  const { size } = hashes;
+  return hashes.add(createHash("sha256").update(text).digest("base64")).size > size;
+}
