@@ -212,7 +212,11 @@ async function setOpinion(host: string, opinion: string, options: CommonOptions)
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ about: host, opinion }),
   });
-  say(opinion === "auto" ? `${host}: the detector decides` : `${host}: ${opinion} from now on`);
+  say(
+    opinion === "auto"
+      ? `${host}: the detector decides`
+      : `${host}: ${opinion} from now on, until this host restarts or the epoch ends`,
+  );
 }
 
 async function appeal(

@@ -114,6 +114,9 @@ function liarOf(text: string): [string, Lie] {
 function startCommand(program: Command): void {
   withHome(program.command("start").description("run the host of this home until SIGTERM")).action(
     async (options: CommonOptions) => {
+      // Log rotation and closing terminals send SIGHUP. Writing to a terminal that was closed fails.
+      process.on("SIGHUP", () => undefined);
+      process.stderr.on("error", () => undefined);
       // Loaded only here: without the service, the other verbs start in half the time.
       const { outside, SplitReachedError, startNodeWithin } = await import("../app/node/index.ts");
       const stop = new Promise<undefined>((done) => {

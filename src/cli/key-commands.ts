@@ -1,5 +1,4 @@
 import { randomBytes } from "node:crypto";
-import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { certifiedPolicy, type EpochTrust } from "../app/client/index.ts";
@@ -13,6 +12,7 @@ import {
   readRule,
   signatureForms,
 } from "../core/mirror/index.ts";
+import { readForeignSecret } from "../io/files/index.ts";
 import {
   type DeciderOptions,
   decideChange,
@@ -143,7 +143,7 @@ async function create(name: string, options: DeciderOptions): Promise<void> {
 
 /** Gives the writers a key that somebody has. */
 async function bring(name: string, file: string, options: DeciderOptions): Promise<void> {
-  const owned = readOwnedKey(await readFile(file));
+  const owned = readOwnedKey(await readForeignSecret(file));
   if (owned.name !== undefined && owned.name !== name)
     throw new ConfigError(
       "USAGE",

@@ -5,13 +5,13 @@ import type { Command } from "commander";
 import * as v from "valibot";
 import { homeOf } from "../app/config/index.ts";
 import { ConfigError, issueText } from "../app/genesis/index.ts";
-import { CodedError, fromBase64, toBase64 } from "../core/base/index.ts";
+import { CodedError, fromBase64, savedText, toBase64 } from "../core/base/index.ts";
 import { joinSecret, type SecretShare, sharesMax, splitSecret } from "../core/secret/index.ts";
 import {
   createKeyFile,
   createSecretFile,
   loadKeyFile,
-  readSaved,
+  readForeignSecret,
   readSecretBytes,
 } from "../io/files/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "./context.ts";
@@ -95,7 +95,11 @@ const shareSchema = v.strictObject({
 });
 
 async function readShare(path: string): Promise<SecretShare> {
-  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), shareSchema), await readSaved(path));
+  const text = savedText(await readForeignSecret(path), path);
+  const parsed = v.safeParse(
+    v.pipe(v.string(), v.parseJson(undefined, "it is not JSON"), shareSchema),
+    text,
+  );
   if (parsed.success) return parsed.output;
   throw new CodedError(
     "KEY_MALFORMED",

@@ -1,8 +1,8 @@
 import type { Command } from "commander";
 import { BroadcastReader } from "../app/broadcast/index.ts";
-import { Appender, type Lie } from "../app/client/index.ts";
+import { Appender, type Lie, refuseSecret } from "../app/client/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
-import { assert, CodedError } from "../core/base/index.ts";
+import { assert, type CodedError } from "../core/base/index.ts";
 import { loadKeyFile, newKey } from "../io/files/index.ts";
 import { type CommonOptions, serversOf, trustOf, withOutput, withTrust } from "./context.ts";
 import { note, say, sayEvent, sayJson } from "./output.ts";
@@ -93,6 +93,8 @@ async function appendMessages(messages: readonly string[], options: AppendOption
   const appender = new Appender({ writers, group, signer, ...numbered });
   let appended = 0;
   const append = async (batch: readonly Uint8Array[]): Promise<void> => {
+    // A key file on standard input arrives as one message for each line.
+    refuseSecret(Buffer.concat(batch), "the input");
     for (const placed of await appender.append(batch)) {
       appended += placed.count;
       sayPlace(placed, options);
@@ -103,7 +105,7 @@ async function appendMessages(messages: readonly string[], options: AppendOption
     for await (const lines of linesOf(process.stdin)) await append(lines);
   } catch (error) {
     // What a client refuses by itself was not sent.
-    const isSent = !(error instanceof CodedError && error.code === "MESSAGE_TOO_LONG");
+    const isSent = !["MESSAGE_TOO_LONG", "KEY_UNSAFE"].includes(String((error as CodedError).code));
     const more = isSent
       ? ", and some of the next ones may be: look with smalti log tail before you append them again"
       : "";

@@ -5,6 +5,8 @@ import { optimiseLater } from "./cold-code.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { helpText } from "./overview.ts";
 
+// Without a listener, Node opens its debugger at this signal, and every local user could read the keys through it.
+process.on("SIGUSR1", () => undefined);
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   // The reader of a pipe may close it early (head, less).
   if (error.code === "EPIPE") process.exit(exitCodes.ok);

@@ -2,6 +2,7 @@ import { stripVTControlCharacters } from "node:util";
 import Table from "cli-table3";
 import { hasColours, pc } from "./colours.ts";
 import { printable, printableJson } from "./printable.ts";
+import { redactSecrets } from "./redact.ts";
 
 export { exitCodeOf, exitCodes } from "./exit-codes.ts";
 export { printable } from "./printable.ts";
@@ -13,7 +14,7 @@ export function say(text: string): void {
 }
 
 export function note(text: string): void {
-  write(process.stderr, text);
+  write(process.stderr, redactSecrets(text));
 }
 
 /** Prints a text for people. One of the two streams may be a terminal, and the other a file. */

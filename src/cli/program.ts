@@ -3,6 +3,7 @@ import { Command, CommanderError } from "commander";
 import { version } from "../app/config/version.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { printable } from "./printable.ts";
+import { redactSecrets } from "./redact.ts";
 
 /**
  * Runs one command among the verbs that `define` adds. Sets the exit code of the process after help and usage errors, and
@@ -15,7 +16,7 @@ export async function parse(
   const program = new Command("smalti")
     .version(version)
     // Usage errors repeat arguments, and those may be file names that somebody else chose.
-    .configureOutput({ writeErr: (text) => process.stderr.write(printable(text)) })
+    .configureOutput({ writeErr: (text) => process.stderr.write(printable(redactSecrets(text))) })
     .enablePositionalOptions();
   define(program);
   onUsageErrors(program, program.name());

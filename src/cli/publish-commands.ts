@@ -16,6 +16,7 @@ import {
   publishChanges,
   publishEmbargoed,
   refuseMassDeletion,
+  refuseSecretFiles,
   ScanCache,
   scanDirectory,
   type Trust,
@@ -157,7 +158,7 @@ export async function publish(
     delete: options.delete === true,
     localFiles: local.size,
   });
-  if (options.dryRun === true) return showPlan({ plan, omissions }, options);
+  if (options.dryRun === true) return dryRun({ plan, omissions, local }, options);
   if (plan.changes.length === 0) {
     await cache?.saveRoot(local);
     await writeEarlierReceipt({ tree, head, trust, client }, options);
@@ -196,6 +197,15 @@ export async function publish(
     isToSeveral: upload.isToSeveral,
   });
   await rememberRoot({ tree, plan, local, cache, trust, client }, published);
+}
+
+/** Shows what publishing would do, which includes refusing a secret. */
+async function dryRun(
+  { plan, omissions, local }: Pick<LocalRead, "local" | "omissions"> & { readonly plan: Plan },
+  options: PublishFlags,
+): Promise<void> {
+  await refuseSecretFiles(plan.changes, local);
+  showPlan({ plan, omissions }, options);
 }
 
 /** While an update is on its way, a signal ends the command with a warning: nobody can take the update back. */

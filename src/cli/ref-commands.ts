@@ -1,7 +1,7 @@
 import { writeFile } from "node:fs/promises";
 import { buffer } from "node:stream/consumers";
 import type { Command } from "commander";
-import { askAny, type EpochTrust } from "../app/client/index.ts";
+import { askAny, type EpochTrust, refuseSecret } from "../app/client/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
 import {
   askRelay,
@@ -60,6 +60,7 @@ export function refCommands(program: Command): void {
         "USAGE",
         `a value has at most ${limits.registerValueBytesMax} bytes; publish a file instead, and set the name to its digest`,
       );
+    refuseSecret(value, "the value");
     return write(name, Uint8Array.from(value), options);
   });
   writing(ref.command("rm <name>").description("remove a name")).action(

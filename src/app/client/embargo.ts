@@ -34,6 +34,7 @@ import { mostOf } from "./any-server.ts";
 import { changedWhile, localFault } from "./local-error.ts";
 import { type LocalLeaf, scanDirectory } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
+import { refuseSecretFiles } from "./private-keys.ts";
 import { type Published, publishChanges } from "./publish.ts";
 import type { PublishProgress } from "./upload.ts";
 
@@ -167,6 +168,7 @@ export interface Embargoed extends Published {
  */
 export async function publishEmbargoed(of: Sealing): Promise<Embargoed> {
   const { trust, plan, untilMs, signer } = of;
+  await refuseSecretFiles(plan.changes, of.local);
   const sealedTree = sealedTreeName(plan.tree, randomBytes(4).toString("hex"));
   const { release, removal, all, read } = contentsOf(of, sealedTree);
   const embargo = newEmbargo(randomBytes);

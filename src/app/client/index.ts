@@ -51,6 +51,7 @@ export {
   refuseMassDeletion,
 } from "./plan.ts";
 export { certifiedPolicy, policyOf } from "./policy-version.ts";
+export { refuseSecret, refuseSecretFiles } from "./private-keys.ts";
 export { checkReceipt } from "./proven-lie.ts";
 export {
   ApprovalNeededError,

@@ -20,6 +20,7 @@ import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
 import { NotWitnessedError, untilWitnessed, type Witnessed } from "./observed.ts";
 import type { Plan } from "./plan.ts";
 import { policyVersion } from "./policy-version.ts";
+import { refuseSecretFiles } from "./private-keys.ts";
 import { type PublishProgress, settleMs, Upload } from "./upload.ts";
 
 /** Another publisher changed the same paths first. Nothing of this update was applied. */
@@ -87,6 +88,7 @@ const late = { times: 4, leastMs: 3000 };
 /**
  * Publishes changes through the first of `writers` that accepts them. If that writer fails or is late, the same signed
  * update goes through the next one. Resolves once the change is published and certified, and its receipt is verified.
+ * Throws KEY_UNSAFE, before anything is sent, if a file contains a private key of smalti.
  */
 export async function publishChanges(options: {
   readonly trust: Trust;
@@ -106,6 +108,7 @@ export async function publishChanges(options: {
   readonly onLate?: (writer: string) => void;
 }): Promise<Published> {
   const { trust, signer, plan, source, embargo } = options;
+  await refuseSecretFiles(plan.changes, options.local);
   const changes = encodeChanges(plan);
   const record = {
     group: trust.network.group,

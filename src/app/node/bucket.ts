@@ -5,7 +5,7 @@ import type { PublicKey } from "../../core/base/index.ts";
 import { readSecret } from "../../io/files/index.ts";
 import { type BlobStoreOptions, openS3Bucket, type S3Keys } from "../../io/storage/index.ts";
 import type { Config, Home } from "../config/index.ts";
-import { ConfigError, issueText } from "../genesis/index.ts";
+import { ConfigError } from "../genesis/index.ts";
 
 const keysFile = v.object({
   accessKeyId: v.string(),
@@ -54,5 +54,9 @@ async function keysOf({ keysDirectory }: Home): Promise<S3Keys> {
     const { accessKeyId, secretAccessKey, sessionToken } = parsed.output;
     return { accessKey: accessKeyId, secretKey: secretAccessKey, sessionToken };
   }
-  throw new ConfigError("CONFIG_MALFORMED", `${path}: ${issueText(parsed.issues)}`);
+  // The issues would quote the secret.
+  throw new ConfigError(
+    "CONFIG_MALFORMED",
+    `${path} must be JSON of the form {"accessKeyId": "…", "secretAccessKey": "…"}, optionally with "sessionToken"`,
+  );
 }

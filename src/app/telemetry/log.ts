@@ -22,6 +22,12 @@ export function openLog({ level, format }: LogSettings, name: string): Log {
   const { stderr } = process;
   // Not synchronous: a terminal that somebody halted would halt the host.
   const output = pino.destination({ fd: 2, sync: false });
+  output.on("error", (error: NodeJS.ErrnoException) => {
+    if (error.code !== "EIO" && error.code !== "EPIPE") throw error;
+    // The terminal or pipe was closed. The host continues without a log.
+    const ignore = (): boolean => true;
+    Object.assign(output, { write: ignore, flush: ignore, flushSync: ignore, end: ignore });
+  });
   const isText = format === "text" || (format === "auto" && stderr.isTTY);
   if (!isText) return pino({ level, base: { name } }, output);
   const hasColours = stderr.isTTY && stderr.hasColors();

@@ -14,6 +14,7 @@ export {
   type LoadedKey,
   loadKeyFile,
   newKey,
+  readForeignSecret,
   readSecret,
   readSecretBytes,
 } from "./key-files.ts";

@@ -1,11 +1,12 @@
 import { generateKeyPairSync } from "node:crypto";
 import { constants } from "node:fs";
-import { type FileHandle, mkdir, open, unlink } from "node:fs/promises";
+import { type FileHandle, mkdir, open, readFile, unlink } from "node:fs/promises";
 import { dirname } from "node:path";
 import { fromHex, isPublicKey, type PublicKey, savedText } from "../../core/base/index.ts";
 import { ed25519Signer, type Signer } from "../../core/crypto/index.ts";
 import { StorageError } from "../ports/index.ts";
 import { syncDirectory } from "./durable.ts";
+import { describeSecretPath } from "./secret-path.ts";
 
 const roles = ["node", "block", "cosign", "publisher", "administrator"] as const;
 
@@ -117,7 +118,7 @@ export async function readSecretBytes(path: string): Promise<Uint8Array> {
       );
     throw new StorageError(
       "KEY_MISSING",
-      `cannot open the key ${path} (${String(code)}); to create one, run: smalti keys gen`,
+      `cannot open the key ${describeSecretPath(path)} (${String(code)}); to create one, run: smalti keys gen`,
     );
   }
   try {
@@ -135,6 +136,13 @@ export async function readSecretBytes(path: string): Promise<Uint8Array> {
   } finally {
     await handle.close();
   }
+}
+
+/** Reads a file with the key of another program, or with a share, whatever its mode. Throws KEY_MISSING. */
+export async function readForeignSecret(path: string): Promise<Uint8Array> {
+  return readFile(path).catch(({ code }: NodeJS.ErrnoException) => {
+    throw new StorageError("KEY_MISSING", `cannot read ${describeSecretPath(path)} (${code})`);
+  });
 }
 
 function parseKey(path: string, text: string, needed: KeyRole | undefined): LoadedKey {
