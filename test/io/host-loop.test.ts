@@ -98,3 +98,31 @@ test("the earliest wake-up wins, and a repeated request adds no other", async ()
   await clock.pass(1000);
   assert.equal(ticks(), 1);
 });
+
+test("a caller that waits for an input continues after the sync, and learns if that fails", async () => {
+  const events: string[] = [];
+  let isBroken = false;
+  const sync = async (): Promise<void> => {
+    await new Promise((resolve) => setImmediate(resolve));
+    if (isBroken) throw new Error("the disk is full");
+    events.push("synced");
+  };
+  const loop = new HostLoop({
+    host: {
+      horizon: 0,
+      state: {} as MirrorState,
+      // A record whose sync could otherwise be deferred.
+      step: () => ({ records: [{ type: "log", record: {} as never }], effects: [] }),
+      stateWritten: () => undefined,
+    },
+    store: { append: () => undefined, sync } as never,
+    clock: new Clock(),
+    perform: () => undefined,
+    onFatal: async () => undefined,
+  });
+  events.push(String(await loop.pushAndWait({ type: "start" })));
+  isBroken = true;
+  events.push(String(await loop.pushAndWait({ type: "start" })));
+  events.push(String(await loop.pushAndWait({ type: "start" })));
+  assert.deepEqual(events, ["synced", "true", "false", "false"]);
+});

@@ -115,13 +115,11 @@ describe("a network that splits", () => {
     await until(isSame, 4000, "both say the same of w0's consent");
   });
 
-  test("a member that was killed after its consent can still join the plan", async () => {
+  test("the consent of a member that was killed still counts", async () => {
     const [w0, w1] = a;
     assert.ok(w0 && w1);
     const plan = (await splitsOf(w1)).plans[0]?.id ?? "";
     await must(w1, "split", "join", plan.slice(0, 12));
-    // The operator has to consent again after a restart.
-    await must(w0, "split", "join", plan.slice(0, 12));
     groupA = await founded(a, root);
     assert.equal((await readGenesis(w0)).includes("splits"), true);
   });

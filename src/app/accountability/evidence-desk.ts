@@ -204,7 +204,10 @@ export class EvidenceDesk {
     return this.#parts.archive.proofOfMisdeed(id) ?? found?.wire;
   }
 
-  submit(wire: Uint8Array): Result<{ readonly id: Digest; readonly detail: string }> {
+  /** Takes a proof from a client. Resolves once the writer has stored it. */
+  async submit(
+    wire: Uint8Array,
+  ): Promise<Result<{ readonly id: Digest; readonly detail: string }>> {
     const { writer } = this.#parts;
     if (writer === undefined)
       return fail("NOT_A_WRITER", "this host is a reader; send the evidence to a writer");
@@ -212,7 +215,8 @@ export class EvidenceDesk {
       return fail("BAD_REQUEST", "expected the evidence as an application/octet-stream body");
     const verdict = judge(wire, this.#court());
     if (!verdict.ok) return verdict;
-    writer.push({ type: "evidence", wire: Uint8Array.from(wire) });
+    const stored = await writer.pushDurably({ type: "evidence", wire: Uint8Array.from(wire) });
+    if (!stored.ok) return stored;
     return ok({ id: verdict.value.id, detail: verdict.value.detail });
   }
 

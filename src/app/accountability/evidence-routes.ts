@@ -41,7 +41,7 @@ export function accountabilityRoutes(server: FastifyInstance, now: () => Duties)
   server.post(
     "/.smalti/v1/evidence",
     { bodyLimit: limits.evidenceBytesMax },
-    async (request, reply) => answer(reply, now().evidence.submit(bodyOf(request))),
+    async (request, reply) => answer(reply, await now().evidence.submit(bodyOf(request))),
   );
   server.post("/.smalti/v1/pardons", async (request, reply) =>
     answer(reply, now().evidence.pardon(bodyOf(request))),

@@ -23,6 +23,7 @@ export { RefoundingDesk, whyContested } from "./refounding-desk.ts";
 export { ShareDesk, shareRoutes } from "./share-desk.ts";
 export { heldKeys, ShareKeeper } from "./share-keeper.ts";
 export { SnapshotDesk } from "./snapshot-desk.ts";
+export { restoreConsents } from "./split-consents.ts";
 export { SplitDesk } from "./split-desk.ts";
 export { SplitFollower } from "./split-follower.ts";
 export { groupsAt } from "./split-groups.ts";

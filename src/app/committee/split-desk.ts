@@ -26,11 +26,14 @@ import type { PlanRow, SplitsReport } from "../gateway/index.ts";
 import type { Role, WriterRole } from "../loop/index.ts";
 import type { Heads } from "../replication/index.ts";
 import { type Archive, splitsIn, stateIn } from "../store/index.ts";
+import { type ConsentStorage, saveConsents } from "./split-consents.ts";
 
 /** How far the lease in a plan may be ahead of this host's clock, milliseconds. */
 const leaseAheadMs = 3_600_000;
+const outdatedPlan =
+  "this host has newer certified updates than the plan, and they would be lost; propose another plan on this host: smalti split propose";
 
-interface SplitParts {
+interface SplitParts extends ConsentStorage {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly config: Pick<Config, "moniker" | "opinion">;
@@ -44,6 +47,8 @@ interface SplitParts {
 /** Shows the splits that a host knows of, and carries out the operator's decisions on them. */
 export class SplitDesk {
   readonly #parts: SplitParts;
+  /** The consent in progress. Each one rewrites the same file, so they take turns. */
+  #consenting: Promise<unknown> = Promise.resolve();
 
   constructor(parts: SplitParts) {
     this.#parts = parts;
@@ -128,35 +133,56 @@ export class SplitDesk {
     return { group, epoch, size, root, note: head.note, height, commit, tsMs };
   }
 
-  /** Consents to a plan, which is known here or comes with the request. */
-  join(what: Digest | Uint8Array): Result<{ readonly id: Digest }> {
+  /** Consents to a plan, which is known here or comes with the request. Resolves once the consent is durable. */
+  async join(what: Digest | Uint8Array): Promise<Result<{ readonly id: Digest }>> {
     const { network, verifier, heads } = this.#parts;
     const known = this.#parts.writer?.plans.find(({ plan }) => plan.id === what)?.plan;
     const plan = what instanceof Uint8Array ? readPlan(what, { network, verifier }) : ok(known);
     if (!plan.ok) return plan;
     if (plan.value === undefined) return fail("NOT_FOUND", "no such plan is known here");
     if (plan.value.parent.size < (heads.newest?.due.size ?? 0))
-      return fail(
-        "OUTDATED_PLAN",
-        "this host has newer certified updates than the plan, and they would be lost; propose another plan on this host: smalti split propose",
-      );
+      return fail("OUTDATED_PLAN", outdatedPlan);
     return this.#join(plan.value);
   }
 
-  #join({ id, wire, parent }: SplitPlan): Result<{ readonly id: Digest }> {
-    const { writer, network, verifier } = this.#parts;
-    if (writer === undefined)
+  async #join(plan: SplitPlan): Promise<Result<{ readonly id: Digest }>> {
+    const { writer, network, verifier, nodeKey } = this.#parts;
+    const self = network.writers.find((member) => member.nodeKey === nodeKey.publicKey)?.index;
+    if (writer === undefined || self === undefined)
       return fail("NOT_A_WRITER", "this host is a reader; only writers take part in a split");
     // Clients of the new group let the old one vouch until this lease.
-    const last = certifiedBy({ network, verifier }, parent.note);
+    const last = certifiedBy({ network, verifier }, plan.parent.note);
     if (last.ok && 1000 * last.value.leaseS > Date.now() + leaseAheadMs)
       return fail(
         "BAD_REQUEST",
         "the checkpoint of the plan is dated in the future, or the clock of this host is slow; compare the clocks: smalti clock",
       );
+    const consented = this.#consenting.then(() => this.#consent(plan, writer, self));
+    this.#consenting = consented.catch(() => undefined);
+    return consented;
+  }
+
+  async #consent(
+    plan: SplitPlan,
+    writer: WriterRole,
+    self: Author,
+  ): Promise<Result<{ readonly id: Digest }>> {
+    const consented = (): readonly SplitPlan[] =>
+      writer.plans.filter(({ joining }) => joining.includes(self)).map((view) => view.plan);
+    const { id, wire } = plan;
+    // Stored first: once a peer has heard the consent, it may sign, and then waits for this host.
+    await saveConsents(this.#parts, [...consented().filter((other) => other.id !== id), plan]);
     writer.push({ type: "split-plan", wire });
-    writer.push({ type: "split-join", plan: id });
-    return ok({ id });
+    const taken = await writer.pushDurably({ type: "split-join", plan: id });
+    if (!taken.ok) return taken;
+    if (consented().some((other) => other.id === id)) return ok({ id });
+    await saveConsents(this.#parts, consented());
+    return writer.plans.some((view) => view.plan.id === id)
+      ? fail("OUTDATED_PLAN", outdatedPlan)
+      : fail(
+          "TOO_MANY_PLANS",
+          "this host has consented to too many plans; to withdraw from all, stop it and remove data/split-consents",
+        );
   }
 
   /** Submits the admission of the other group: records of its publishers then count in this order too. */

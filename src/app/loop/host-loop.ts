@@ -71,6 +71,8 @@ export class HostLoop<
   readonly #synced: (seconds: number) => void;
   readonly #onFatal: (error: unknown) => Promise<void>;
   readonly #inbox = new Inbox<Input>();
+  /** Queued inputs whose callers wait for the sync. */
+  readonly #awaited = new Map<Input, (isDurable: boolean) => void>();
   #deferred = new StepBuilder<HostRecord, Effect>();
   #cancelDeferred: (() => void) | undefined;
   #cancelWake: (() => void) | undefined;
@@ -111,6 +113,23 @@ export class HostLoop<
     if (!this.#isRunning) this.#idle = this.#run();
   }
 
+  /** Pushes an input. Resolves to true once its records are synced and its effects performed, or to false at a stop. */
+  pushAndWait(input: Input): Promise<boolean> {
+    if (this.#isStopped) return Promise.resolve(false);
+    return new Promise((resolve) => {
+      this.#awaited.set(input, resolve);
+      this.push(input);
+    });
+  }
+
+  #settle(inputs: Iterable<Input>, isDurable: boolean): void {
+    if (this.#awaited.size === 0) return;
+    for (const input of inputs) {
+      this.#awaited.get(input)?.(isDurable);
+      this.#awaited.delete(input);
+    }
+  }
+
   /** Bytes of a peer's queued frames, with the overhead of each frame. */
   waiting(peer: Author): number {
     return this.#inbox.waiting(peer);
@@ -140,8 +159,10 @@ export class HostLoop<
       }
     } catch (error) {
       this.#isStopped = true;
+      this.#settle(this.#awaited.keys(), false);
       await this.#onFatal(error);
     } finally {
+      this.#settle(this.#awaited.keys(), false);
       this.#isRunning = false;
     }
   }
@@ -163,6 +184,7 @@ export class HostLoop<
     if (this.#isStopped) return;
     this.#writeState(made);
     for (const effect of made.effects) this.#do(effect);
+    this.#settle(inputs, true);
   }
 
   async #persist(records: readonly HostRecord[]): Promise<void> {
@@ -194,7 +216,9 @@ export class HostLoop<
    * effects.
    */
   #mayWait(inputs: readonly Input[], { records, effects }: Step<HostRecord, Effect>): boolean {
-    const isForced = inputs.some(({ type }) => type === "tick" || type === "changes-here");
+    const isForced = inputs.some(
+      (input) => input.type === "tick" || input.type === "changes-here" || this.#awaited.has(input),
+    );
     return (
       !isForced &&
       records.length + effects.length < deferredMax &&

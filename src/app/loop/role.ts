@@ -24,6 +24,8 @@ export interface WriterRole extends Role {
   /** Whether this host signed to join a group that splits off. It signs nothing of this group any more. */
   readonly hasLeft: boolean;
   push(input: HostInput): void;
+  /** Pushes an input, and resolves once all that it wrote is durable. Fault: STOPPED. */
+  pushDurably(input: HostInput): Promise<Result<void>>;
   /** Submits a record of this host itself, even while it takes nothing from others. */
   submit(kind: number, record: Uint8Array): void;
   /** Returns this host's current opinions, signed; none while it stops. */

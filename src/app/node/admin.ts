@@ -7,7 +7,7 @@ import { leaseOf } from "../../core/crypto/index.ts";
 import { opinions } from "../../core/opinion/index.ts";
 import type { BlobStore, BlobsReport } from "../../io/ports/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
-import { withoutSchemas } from "../gateway/index.ts";
+import { listenOn, withoutSchemas } from "../gateway/index.ts";
 import type { Base } from "./base.ts";
 import type { Epoch } from "./epoch.ts";
 
@@ -66,9 +66,7 @@ export async function openAdmin(
   );
   blobRoutes(server, () => now().store.blobs);
   decisionRoutes(server, now);
-  await server.listen({ host: address, port });
-  const bound = server.server.address();
-  return { server, port: typeof bound === "object" && bound !== null ? bound.port : port };
+  return { server, port: await listenOn(server, { host: address, port }) };
 }
 
 /** Takes the operator's decisions on a refounding or a split. */
@@ -82,11 +80,11 @@ function decisionRoutes(server: FastifyInstance, now: () => Epoch): void {
       return tell(reply, fail("BAD_REQUEST", "expected with: the name of a writer"));
     return tell(reply, await now().served.splits.propose(name));
   });
-  server.post("/split/join", (request, reply) => {
+  server.post("/split/join", async (request, reply) => {
     const { plan, wire } = (request.body ?? {}) as { plan?: unknown; wire?: unknown };
     const bytes = typeof wire === "string" ? fromBase64(wire) : undefined;
-    if (bytes !== undefined) return tell(reply, now().served.splits.join(bytes));
-    if (isDigest(plan)) return tell(reply, now().served.splits.join(plan));
+    if (bytes !== undefined) return tell(reply, await now().served.splits.join(bytes));
+    if (isDigest(plan)) return tell(reply, await now().served.splits.join(plan));
     return tell(reply, fail("BAD_REQUEST", "expected plan: an id, or wire: a plan in base64"));
   });
 }

@@ -11,6 +11,7 @@ import {
   keysNamedBy,
   markEntered,
   type RoleKeys,
+  restoreConsents,
   SplitFollower,
   whyContested,
 } from "../committee/index.ts";
@@ -100,7 +101,7 @@ export async function playWriter(
   };
   return {
     ...{ role: writer, writer, reader: undefined, heard },
-    services: [mark, writer, splits, end, auditor],
+    services: [mark, writer, { start: () => restoreConsents(of, writer) }, splits, end, auditor],
   };
 }
 

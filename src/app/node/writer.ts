@@ -179,6 +179,12 @@ export class Writer implements WriterRole, DeskWriter, Service {
     this.#loop.push(input);
   }
 
+  async pushDurably(input: HostInput): Promise<Result<void>> {
+    if (!(await this.#loop.pushAndWait(input))) return fail("STOPPED", "the host is stopping");
+    await this.#here.store.state.flushed();
+    return ok(undefined);
+  }
+
   /** Queues a frame of a peer. Returns the bytes that this peer has queued, with an overhead for each frame. */
   pushFrame(peer: Author, frame: Buffer): number {
     this.push({ type: "message", peer, frame });
