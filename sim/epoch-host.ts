@@ -36,6 +36,7 @@ import { SimDisk } from "./disk.ts";
 import { EpochDuties } from "./epoch-duties.ts";
 import { type EpochNode, type EpochRealm, memberOf } from "./epoch-realm.ts";
 import { copySnapshot, keepWay, snapshotFor, tellOf } from "./epoch-transfer.ts";
+import { failOnSkip } from "./no-skips.ts";
 import { SimStateStore } from "./stores.ts";
 
 const home = "/data";
@@ -310,6 +311,7 @@ export class EpochHost implements EpochNode {
         this.push({ type: "changes-here" });
         return this.#followerLoop?.push({ type: "changes-here" });
       case "mirror":
+        failOnSkip(effect.event);
         if (effect.event.type === "epoch-ended") world.ended(this, effect.event.next);
         if (effect.event.type === "membership") queueMicrotask(() => this.#look());
         return;

@@ -7,6 +7,7 @@ import { type ChangesRef, messageKinds, type SignedUpdate } from "../src/core/mi
 import { type DetectorChoice, defaultDetector, type Opinion } from "../src/core/opinion/index.ts";
 import { type HostInput, WriterHost } from "../src/core/replica/index.ts";
 import { createGuard } from "../src/io/files/index.ts";
+import { failOnSkip } from "./no-skips.ts";
 import type { Outgoing } from "./outgoing.ts";
 import type { Realm } from "./realm.ts";
 import { home, SimHost } from "./sim-host.ts";
@@ -220,6 +221,7 @@ export class SimWriter extends SimHost {
   }
 
   #onMirror(event: Extract<LaterEffect, { type: "mirror" }>["event"]): void {
+    failOnSkip(event);
     switch (event.type) {
       case "accepted":
         return void this.#hold(event.update);

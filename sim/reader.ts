@@ -4,6 +4,7 @@ import {
   FollowerHost,
   type FollowerInput,
 } from "../src/core/replica/index.ts";
+import { failOnSkip } from "./no-skips.ts";
 import { SimHost } from "./sim-host.ts";
 
 const pollMs = 500;
@@ -80,6 +81,7 @@ export class SimReader extends SimHost {
           this.world.sometimes(`a source refused: ${effect.fault.code}`);
         return this.#taken();
       case "mirror":
+        failOnSkip(effect.event);
         if (effect.event.type === "finished") this.told(effect.event);
         if (effect.event.type === "height") this.world.check.height(this, effect.event.record);
         if (effect.event.type === "convicted") this.convicted(effect.event.conviction);

@@ -37,6 +37,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Hosts proven to lie: {{ $value }}. smalti evidence ls names them"
+      - alert: SmaltiExecutionSkipped
+        expr: increase(smalti_execution_skips_total[1d]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} skipped a part of an ordered batch because of a bug. smalti check names it"
       - alert: SmaltiNotConfirmed
         expr: time() - (smalti_confirmed_timestamp_seconds > 0) > 3600
         labels: { severity: critical }

@@ -30,6 +30,7 @@ const troubles: Readonly<Record<string, Series>> = {
     ['smalti_height{job="smalti",instance="r0"}', "7x180"],
   ],
   SmaltiConviction: [['smalti_convicted_hosts{instance="w0"}', "1x180"]],
+  SmaltiExecutionSkipped: [['smalti_execution_skips_total{instance="w0"}', "0x60 1x120"]],
   SmaltiNotConfirmed: [['smalti_confirmed_timestamp_seconds{instance="w0"}', "60x180"]],
   SmaltiDiskFull: [
     ['smalti_disk_free_bytes{instance="r0"}', "1000000000x180"],

@@ -13,6 +13,7 @@ import {
   type MirrorState,
   messageKinds,
   type OrderedMessage,
+  type SkipLeaf,
   signUpdate,
   type UpdateSource,
 } from "../../src/core/mirror/index.ts";
@@ -34,6 +35,8 @@ export class Replica {
   readonly events: MirrorEvent[] = [];
   readonly config: MirrorConfig = lonelyMirror(group, 3);
   state: MirrorState;
+  maySkip = false;
+  knownSkips: readonly SkipLeaf[] = [];
 
   constructor(admin: Signer, publishers: readonly Signer[]) {
     this.state = genesisState({
@@ -63,8 +66,9 @@ export class Replica {
     const view = {
       get: (key: string) => this.data.get(key),
       changes: (digest: Digest) => this.changes.get(digest),
+      knownSkips: () => this.knownSkips.filter(({ commit }) => commit.index === index),
     };
-    const done = execute(this.state, batch, { view, config: this.config });
+    const done = execute(this.state, batch, { view, config: this.config, maySkip: this.maySkip });
     if ("changes" in done) return done;
     this.state = done.state;
     for (const [key, value] of done.writes) {

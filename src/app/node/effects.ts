@@ -1,3 +1,4 @@
+import { inspect } from "node:util";
 import { kindName } from "../../core/accountability/index.ts";
 import { type Digest, unreachable } from "../../core/base/index.ts";
 import type { MirrorEvent } from "../../core/mirror/index.ts";
@@ -95,6 +96,20 @@ export class SharedEffects {
     log.info({ host, opinion: reasonText(opinion, reason) }, "opinion changed");
   }
 
+  #onSkipped({ skip, cause }: Extract<MirrorEvent, { type: "skipped" }>): void {
+    const { network, metrics, log } = this.#here;
+    const { commit, unit, id, messageKind } = skip;
+    const author = skip.author === undefined ? undefined : network.writers[skip.author]?.name;
+    const facts = { commit: commit.index, author, unit, id, messageKind };
+    metrics.skipped.inc();
+    if (cause === undefined)
+      return log.warn(facts, "skipped what the certified log names as skipped");
+    log.error(
+      { ...facts, stack: inspect(cause.error) },
+      "execution failed, and a part of the batch was skipped; report this bug",
+    );
+  }
+
   #onMirror(event: MirrorEvent): void {
     const { network, content, news, metrics, log } = this.#here;
     switch (event.type) {
@@ -113,6 +128,8 @@ export class SharedEffects {
         return content.unsealer.open(event);
       case "ignored":
         return metrics.dropped.inc({ code: event.code });
+      case "skipped":
+        return this.#onSkipped(event);
       case "convicted": {
         const { conviction } = event;
         return this.#offences.tell({ ...conviction, kind: kindName(network, conviction.of) });

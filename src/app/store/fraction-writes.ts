@@ -67,6 +67,7 @@ function* removals(store: StateStore, state: MirrorState, isSameGroup: boolean):
   const after: readonly (readonly [string, number])[] = [
     [keySpaces.height, height + 1],
     [keySpaces.leaf, log.size],
+    [keySpaces.skip, log.size],
     [keySpaces.due, log.size + 1],
     [keySpaces.checkpoint, log.size + 1],
     [logSpaces.batch, commit.index + 1],

@@ -84,6 +84,7 @@ export function createMetrics() {
     ...healthMetrics({ gauge }),
     logSize: gauge("log_size", "Leaves of the certified log"),
     dropped: counter("dropped_total", "Inputs without effect, by reason", ["code"]),
+    skipped: counter("execution_skips_total", "Parts of batches that execution skipped"),
     gcDeleted: counter("gc_deleted_total", "Blobs removed because no kept height needs them"),
     gcSeconds: gauge("gc_duration_seconds", "Duration of the last garbage collection, seconds"),
     evidence: counter("evidence_total", "Proven misdeeds", ["kind", "offender"]),

@@ -92,6 +92,7 @@ export type Kind =
   | "mirror"
   | "custody"
   | "agreement"
+  | "skip"
   | "embargo"
   | "share"
   | "joint-key"

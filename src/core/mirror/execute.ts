@@ -9,6 +9,7 @@ import {
   type PublicKey,
 } from "../base/index.ts";
 import { encode } from "../codec/index.ts";
+import { configurationDigest } from "../committee/index.ts";
 import { type AboutHost, onEvidence, onOpinion, onOrigin, onPardon } from "./about-hosts.ts";
 import { Administration } from "./administration.ts";
 import { type Appended, onAppend, readAppend } from "./append.ts";
@@ -48,6 +49,8 @@ import { encodeOutcome } from "./records.ts";
 import { onShareKeys } from "./share-keys.ts";
 import { isJointKey, isOwnConflict, rulesInForce, unsignedUntil } from "./signature-wait.ts";
 import type { SignedTogether } from "./signings.ts";
+import type { SkipSet } from "./skip-set.ts";
+import type { BatchTask } from "./skips.ts";
 import { hourOf, type MirrorState, type PendingUpdate, waitedMs } from "./state.ts";
 import { applyingChanges } from "./tree.ts";
 import {
@@ -60,6 +63,7 @@ import {
   type UpdateRecord,
   updateOf,
 } from "./update.ts";
+import type { WriteCheck } from "./write-check.ts";
 
 /** Work that every message counts as, in the units of `Steps`: the verification of one signature. */
 const messageWork = 10;
@@ -67,22 +71,22 @@ const messageWork = 10;
 /** Steps that yield the work done since the last one, or a change list that the view must have before they continue. */
 export type Executing<T> = Generator<number | MissingChanges, T, undefined>;
 
-/**
- * Executes one batch on the replicated state machine of trees, in steps. Pure: the same state and batch yield the same
- * state, writes and events on every host. Nothing takes effect before the last step, so the caller may abandon them at
- * any time.
- */
-export function executing(
-  state: MirrorState,
-  batch: OrderedBatch,
-  use: { view: MirrorView; config: MirrorConfig },
-): Executing<Executed> {
-  assert(batch.index === state.commit.index + 1, "batches execute in order");
-  assert(state.membership.next === undefined, "an epoch that has ended executes nothing");
-  return new Execution(state, batch, use).execute();
+/** The work of one unit, in steps or at once. */
+type Work = (() => Executing<void>) | (() => void);
+
+/** What an attempt works with. */
+interface AttemptOptions {
+  readonly view: MirrorView;
+  readonly config: MirrorConfig;
+  readonly skips: SkipSet;
+  /** Checks the writes after each unit; `undefined` unless an earlier attempt wrote something unreadable. */
+  readonly unitCheck: WriteCheck | undefined;
 }
 
-class Execution {
+/** One attempt to execute a batch that orders something. `guard.ts` starts another one if it throws. */
+export class Execution {
+  readonly #skips: SkipSet;
+  readonly #unitCheck: WriteCheck | undefined;
   readonly #batch: OrderedBatch;
   readonly #view: MirrorView;
   readonly #config: MirrorConfig;
@@ -98,12 +102,9 @@ class Execution {
   #taken: Map<PublicKey, number> | undefined;
   readonly #room = new PublishingBudget();
 
-  constructor(
-    state: MirrorState,
-    batch: OrderedBatch,
-    use: { view: MirrorView; config: MirrorConfig },
-  ) {
-    assert(use.config.heldQuorum > 0, "a published update has holders");
+  constructor(state: MirrorState, batch: OrderedBatch, use: AttemptOptions) {
+    this.#skips = use.skips;
+    this.#unitCheck = use.unitCheck;
     this.#ledger = new Ledger(state, use.view, use.config.configurationDigest);
     this.#batch = batch;
     this.#view = use.view;
@@ -131,36 +132,42 @@ class Execution {
   }
 
   *execute(): Executing<Executed> {
-    const { index, digest, tsMs, applications, messages } = this.#batch;
+    const { index, digest, tsMs } = this.#batch;
     this.#ledger.state = { ...this.#ledger.state, commit: { index, digest }, tsMs };
-    if (applications > 0 || messages.length > 0) yield* this.#executeContent();
-    const [state, writes, events, appends] = [
-      this.#ledger.state,
-      this.#ledger.writes,
-      this.#ledger.events,
-      this.#appends,
-    ];
-    assert(writes.size === 0 || applications + messages.length > 0, "empty commits write nothing");
-    return { state, writes, events, appends };
+    this.#ledger.append({ kind: "commit", index, digest, tsMs });
+    // The network may have been quiet for long. Expire first, so that this commit completes no update that is too old.
+    yield* this.#task("expiry", () => this.#expire());
+    yield* this.#task("embargo-ends", () => this.#embargoes.end());
+    yield* this.#executeMessages();
+    // An update may have changed the time of its embargo to an earlier one.
+    yield* this.#task("embargo-ends", () => this.#embargoes.end());
+    yield* this.#task("threshold-keys", () => this.#joint.goOn());
+    yield* this.#task("releases", () => this.#publishReleased());
+    yield* this.#task("unsigned-updates", () => this.#publishUnsigned());
+    yield* this.#task("releases", () => this.#releaseNext());
+    yield* this.#task("epoch-end", () => this.#endEpochIfDue());
+    for (const skipped of this.#skips.reached)
+      this.#ledger.recordSkip(skipped, this.#config.configuration.epoch);
+    this.#ledger.checkpoint();
+    const { writes, events } = this.#ledger;
+    return { state: this.#state, writes, events, appends: this.#appends };
   }
 
-  /**
-   * Executes a commit that orders something. An empty commit changes only the commit index and the time: idle rounds
-   * must cost next to nothing, and in a quiet network nobody votes for them, so no reader could follow what they did.
-   */
-  *#executeContent(): Executing<void> {
-    const { index, digest, tsMs, applications, messages } = this.#batch;
-    this.#ledger.append({ kind: "commit", index, digest, tsMs });
+  get #state(): MirrorState {
+    return { ...this.#ledger.state, pending: this.#pending };
+  }
+
+  *#executeMessages(): Executing<void> {
+    const { index, applications, messages } = this.#batch;
     const { messages: before, appends: turn } = this.#ledger.state;
     // The plain messages of a commit get their indexes before the client records.
     this.#ledger.state = { ...this.#ledger.state, messages: before + applications };
-    // The network may have been quiet for long. Expire first, so that this commit completes no update that is too old.
-    this.#expire();
-    this.#embargoes.end();
     for (const message of messages) {
       yield messageWork;
-      yield* this.#onMessage(message);
+      if (this.#skips.enter({ message })) yield* this.#onMessage(message);
+      else if (message.kind === messageKinds.append) this.#appends.push(undefined);
       this.#assertInvariants();
+      this.#leaveUnit();
     }
     const taken = this.#appends.filter((place) => place?.isNew === true).length;
     assert(this.#ledger.state.appends === turn + taken, "each new record takes one turn");
@@ -169,16 +176,48 @@ class Execution {
       this.#ledger.writes.set(stateKeys.messages(before), bigEndian(index, 6));
     if (this.#appends.length > 0)
       this.#ledger.writes.set(stateKeys.appended(index), this.#newAppends());
-    // An update may have changed the time of its embargo to an earlier one.
-    this.#embargoes.end();
-    this.#joint.goOn();
-    yield* this.#publishReleased();
-    yield* this.#publishUnsigned();
+  }
+
+  /** Runs a task of the batch, unless it is skipped. */
+  *#task(task: BatchTask, work: Work): Executing<void> {
+    if (this.#skips.enter({ task })) yield* work() ?? [];
+    this.#leaveUnit();
+  }
+
+  /** Runs work that may finish a pending update. If the update is skipped, refuses it instead. */
+  *#withUpdate(update: PendingUpdate, work: Work): Executing<void> {
+    if (this.#skips.enter({ update })) yield* work() ?? [];
+    else if (this.#pending.has(update.id)) this.#refuseSkipped(update);
+    this.#leaveUnit();
+  }
+
+  #leaveUnit(): void {
+    this.#unitCheck?.verifyUnit({ state: this.#state, writes: this.#ledger.writes });
+    this.#skips.leave();
+  }
+
+  /** Refuses an update without its tree name and source in the leaf: they may be what made execution throw. */
+  #refuseSkipped({ id, wire }: PendingUpdate): void {
+    const { source: _, ...record } = defined(updateOf(wire), "a pending update can be read");
+    this.#finish({ id, wire, record: { ...record, tree: "" } }, "refused");
+  }
+
+  #releaseNext(): void {
     for (const released of this.#embargoes.open((id) => this.#pending.has(id)))
       this.#release(released);
+  }
+
+  #endEpochIfDue(): void {
     new Administration(this.#ledger, this.#config).endIfDue();
-    this.#ledger.checkpoint();
-    this.#ledger.state = { ...this.#ledger.state, pending: this.#pending };
+    const { next } = this.#ledger.state.membership;
+    // The checkpoint needs this digest, and cannot be skipped.
+    if (next !== undefined) configurationDigest(next);
+  }
+
+  /** Publishes an update if enough writers hold it and enough publishers signed it. */
+  *#publishIfReady(pending: PendingUpdate): Executing<void> {
+    const update = this.#pendingUpdate(pending);
+    if (this.#isReady(update, pending)) yield* this.#publish(update);
   }
 
   *#onMessage(message: OrderedMessage): Executing<void> {
@@ -189,7 +228,7 @@ class Execution {
     }
     switch (message.kind) {
       case messageKinds.update:
-        return this.#onUpdate(message);
+        return yield* this.#onUpdate(message);
       case messageKinds.held:
         return yield* this.#onHeld(message);
       case messageKinds.approval:
@@ -265,7 +304,7 @@ class Execution {
     return this.#pending.has(id) || this.#ledger.get(stateKeys.update(id)) !== undefined;
   }
 
-  #onUpdate({ bytes, author }: OrderedMessage): void {
+  *#onUpdate({ bytes, author }: OrderedMessage): Executing<void> {
     const read = readUpdate(bytes, this.#groups, this.#config.verifier);
     if (!read.ok) return this.#ledger.ignore(read.error.code, author);
     const update = read.value;
@@ -276,11 +315,11 @@ class Execution {
       return this.#ledger.ignore("NOT_PERMITTED", author);
     if (this.#isKnown(update.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
     if (!this.#isPermitted(update)) return this.#finish(update, "not-permitted");
-    this.#accept(update, author);
+    yield* this.#accept(update, author);
   }
 
   /** Accepts an update if there is room for it. */
-  #accept(update: SignedUpdate, author: Author): void {
+  *#accept(update: SignedUpdate, author: Author): Executing<void> {
     const { publisher } = update.record;
     const released = this.#embargoes.released;
     const room = roomFor(
@@ -289,7 +328,9 @@ class Execution {
     );
     if (!room.isThere) return this.#finish(update, "busy");
     if (!this.#consumeQuota(update.record)) return this.#finish(update, "over-quota");
-    if (room.leaves !== undefined) this.#finish(this.#pendingUpdate(room.leaves), "busy");
+    const evicted = room.leaves;
+    if (evicted !== undefined)
+      yield* this.#withUpdate(evicted, () => this.#finish(this.#pendingUpdate(evicted), "busy"));
     this.#await(update, { author, approvedBy: [publisher] });
   }
 
@@ -325,8 +366,7 @@ class Execution {
       const pending = embargo.awaited && this.#pending.get(embargo.awaited);
       if (!pending || pending.heldBy.size < this.#config.heldQuorum) continue;
       if (!mayWrite(policy, embargo, tsMs)) continue;
-      const update = this.#pendingUpdate(pending);
-      if (this.#isReady(update, pending)) yield* this.#publish(update);
+      yield* this.#withUpdate(pending, () => this.#publishIfReady(pending));
     }
   }
 
@@ -355,7 +395,8 @@ class Execution {
       ...{ id, publisher: record.publisher, wire, acceptedMs: this.#ledger.state.tsMs },
       ...{ heldBy: new Set(signers), approvedBy: new Set([record.publisher]) },
     });
-    yield* this.#publish(update.value);
+    const pending = defined(this.#pending.get(id), "the update that was just accepted");
+    yield* this.#withUpdate(pending, () => this.#publish(update.value));
     // There was no room for it in this batch. The writers ask for it again.
     if (this.#pending.delete(id)) this.#joint.forgetSigned(body);
   }
@@ -370,17 +411,22 @@ class Execution {
   /** Publishes updates that need no signature any more, or have waited long enough for one. */
   *#publishUnsigned(): Executing<void> {
     for (const pending of [...this.#pending.values()]) {
-      if (pending.unsignedMs === undefined) continue;
+      const { unsignedMs } = pending;
+      if (unsignedMs === undefined) continue;
       yield 1;
-      const record = defined(updateOf(pending.wire), "a pending update can be read");
-      const { id } = pending;
-      const unsignedMs = yield* this.#stillUnsigned({ id, record }, pending.unsignedMs);
-      if (unsignedMs === pending.unsignedMs) continue;
-      // Whatever rules there are later, it waits no more.
-      this.#pending.set(id, { ...pending, unsignedMs: unsignedMs ?? waitedMs });
-      if (unsignedMs === undefined && this.#isReady({ record }, pending))
-        yield* this.#publish(this.#pendingUpdate(pending));
+      yield* this.#withUpdate(pending, () => this.#publishIfUnsigned(pending, unsignedMs));
     }
+  }
+
+  *#publishIfUnsigned(pending: PendingUpdate, untilMs: number): Executing<void> {
+    const record = defined(updateOf(pending.wire), "a pending update can be read");
+    const { id } = pending;
+    const unsignedMs = yield* this.#stillUnsigned({ id, record }, untilMs);
+    if (unsignedMs === untilMs) return;
+    // Whatever rules there are later, it waits no more.
+    this.#pending.set(id, { ...pending, unsignedMs: unsignedMs ?? waitedMs });
+    if (unsignedMs === undefined && this.#isReady({ record }, pending))
+      yield* this.#publish(this.#pendingUpdate(pending));
   }
 
   /** Until when an update that waits for signatures does so by the present rules; `undefined` if it needs none. */
@@ -476,8 +522,7 @@ class Execution {
     const pending = { ...before, approvedBy: withApproval(policy, before, { by, tsMs }) };
     assert(pending.approvedBy.size <= limits.approversMax + 1, "a decoder takes all signatures");
     this.#pending.set(id, pending);
-    const update = this.#pendingUpdate(pending);
-    if (this.#isReady(update, pending)) yield* this.#publish(update);
+    yield* this.#withUpdate(pending, () => this.#publishIfReady(pending));
   }
 
   *#onHeld({ bytes, author }: OrderedMessage): Executing<void> {
@@ -491,8 +536,7 @@ class Execution {
       const held = { ...pending, heldBy };
       this.#pending.set(id, held);
       if (heldBy.size < this.#config.heldQuorum) continue;
-      const update = this.#pendingUpdate(held);
-      if (this.#isReady(update, held)) yield* this.#publish(update);
+      yield* this.#withUpdate(held, () => this.#publishIfReady(held));
     }
   }
 
@@ -606,7 +650,7 @@ class Execution {
    * follows (`isBefore`).
    */
   #finish(
-    update: SignedUpdate,
+    update: Pick<SignedUpdate, "id" | "wire" | "record">,
     outcome: OutcomeCode,
     {
       conflicts = [],
@@ -645,12 +689,13 @@ class Execution {
   }
 
   /** Refuses the updates that stayed incomplete for too long. */
-  #expire(): void {
+  *#expire(): Executing<void> {
     const before = this.#ledger.state.tsMs - limits.pendingUpdateMs;
     const released = this.#embargoes.released;
     for (const pending of [...this.#pending.values()]) {
       if (pending.acceptedMs >= before) return;
-      if (!released.has(pending.id)) this.#finish(this.#pendingUpdate(pending), "expired");
+      if (released.has(pending.id)) continue;
+      yield* this.#withUpdate(pending, () => this.#finish(this.#pendingUpdate(pending), "expired"));
     }
   }
 }

@@ -9,6 +9,8 @@ import type { SignedJointWord } from "./joint-word.ts";
 import type { OutcomeCode } from "./leaves.ts";
 import type { DueRecord, HeightRecord } from "./records.ts";
 import type { SignedWord } from "./share-word.ts";
+import type { Skipped } from "./skip-set.ts";
+import type { SkipLeaf } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
 import type { ChangesRef, SignedUpdate } from "./update.ts";
 
@@ -33,6 +35,8 @@ export interface MirrorView {
   readonly get: (key: string) => Uint8Array | undefined;
   /** A change list whose digest was checked, or `undefined` while it is not in memory. */
   readonly changes: (digest: Digest) => EncodedChanges | undefined;
+  /** The certified skips of a commit. Execution leaves these units out, whether or not they would throw. */
+  readonly knownSkips?: ((commit: number) => readonly SkipLeaf[]) | undefined;
 }
 
 /** What execution knows of its network; the same at every host. */
@@ -112,6 +116,8 @@ export type MirrorEvent =
     }
   /** A quorum has the snapshot with which the epoch began. Hosts that start from it need nothing older. */
   | { readonly type: "snapshot-named"; readonly epoch: number; readonly ref: SnapshotRef }
+  /** Execution left out a part of the batch. */
+  | { readonly type: "skipped"; readonly skip: SkipLeaf; readonly cause: Skipped["cause"] }
   | HostEvent
   | { readonly type: "ignored"; readonly code: string; readonly author: Author };
 

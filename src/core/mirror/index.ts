@@ -50,7 +50,7 @@ export {
   type NamedEntry,
   sameLeaf,
 } from "./entry.ts";
-export { type Executing, executing } from "./execute.ts";
+export type { Executing } from "./execute.ts";
 export type {
   Executed,
   MirrorConfig,
@@ -62,6 +62,7 @@ export type {
   Writes,
 } from "./execution.ts";
 export { readFetchRequest, signFetchRequest } from "./fetch-request.ts";
+export { executing } from "./guard.ts";
 export { Holding } from "./holding.ts";
 export { liarAbout } from "./joint-evidence.ts";
 export { JointHolder, signaturesFor, type Want } from "./joint-holder.ts";
@@ -163,6 +164,7 @@ export {
   writeRule,
 } from "./signing-rules.ts";
 export { messagesAtOnce } from "./signings.ts";
+export type { SkipLeaf } from "./skips.ts";
 export {
   decodeState,
   encodeState,

@@ -30,6 +30,7 @@ export const keySpaces = {
   messages: "a",
   hop: "g",
   snapshot: "t",
+  skip: "S",
   file: "w",
   seal: "i",
   jointKey: "J",
@@ -66,6 +67,10 @@ export const stateKeys = {
   evidence: (id: Digest): string => `${keySpaces.evidence}/${id}`,
   /** Marks a misdeed as proven, by the hash of its name. */
   offence: (hash: Digest): string => `${keySpaces.offence}/${hash}`,
+  /** A copy of the {@link SkipLeaf} with this index in the log, so that skips can be listed. */
+  skip: (leaf: number): string => `${keySpaces.skip}/${padded(leaf)}`,
+  /** The certified skip leaves of a commit that this host knows of, from its own log or from other hosts. */
+  knownSkips: (commit: number): string => `meta/known-skips/${padded(commit)}`,
   /** Proofs that this host found and that are not ordered yet. */
   found: "meta/found-evidence",
   /** The {@link MirrorState} at the newest certified checkpoint. A split may start from it. */

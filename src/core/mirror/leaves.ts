@@ -15,6 +15,7 @@ import {
 import type { SnapshotRef } from "../committee/index.ts";
 import { taggedDigest } from "../crypto/index.ts";
 import { type EpochLeaf, epochLeafShape } from "./membership.ts";
+import { type SkipLeaf, skipLeafFields, skipLeafShape } from "./skips.ts";
 
 /** A leaf of the log. Execution appends them in order (`dag.md` §13). */
 export type LogLeaf =
@@ -71,6 +72,7 @@ export type LogLeaf =
       readonly height: Height;
     }
   | EpochLeaf
+  | SkipLeaf
   /** The committee was lost. The log continues with another one, which administrators named. */
   | {
       readonly kind: "refounded";
@@ -115,7 +117,7 @@ export function encodeLeaf(leaf: LogLeaf): Uint8Array {
     !("outcome" in leaf) || leaf.outcome === "published" || leaf.height === 0,
     "only what is published makes a height",
   );
-  assert(!("epoch" in leaf) || leaf.epoch > 0, "no leaf begins epoch 0");
+  assert(!("epoch" in leaf) || leaf.kind === "skip" || leaf.epoch > 0, "no leaf begins epoch 0");
   const bytes = bytesOf(leaf);
   assert(bytes.length < 65_536, "a leaf fits C2SP tlog-tiles");
   return bytes;
@@ -160,6 +162,8 @@ function bytesOf(leaf: LogLeaf): Uint8Array {
     }
     case "snapshot":
       return encode([9, leaf.epoch, fromHex(leaf.digest), leaf.bytes]);
+    case "skip":
+      return encode([11, ...skipLeafFields(leaf)]);
   }
 }
 
@@ -271,6 +275,7 @@ const leafShapes: readonly Shape<LogLeaf>[] = [
       document: digest(document, `${what}.document`),
     };
   },
+  skipLeafShape,
 ];
 
 const leafShape: Shape<LogLeaf> = (value, what) => {

@@ -13,6 +13,8 @@ import {
   encodeHeightRecord,
   type HeightRecord,
 } from "./records.ts";
+import type { Skipped } from "./skip-set.ts";
+import type { SkipLeaf } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
 
 /** Events that somebody waits to see certified: they make a checkpoint due at once. */
@@ -21,6 +23,7 @@ const awaitedEvents: ReadonlySet<MirrorEvent["type"]> = new Set([
   "convicted",
   "snapshot-named",
   "joint-key",
+  "skipped",
 ]);
 /** Order time between two checkpoints when only application messages flow. */
 const checkpointEveryMs = 1000;
@@ -99,6 +102,13 @@ export class Ledger {
 
   ignore(code: string, author: Author): void {
     this.events.push({ type: "ignored", code, author });
+  }
+
+  /** Records that this batch left out a unit. */
+  recordSkip({ unit, cause }: Skipped, epoch: number): void {
+    const skip: SkipLeaf = { ...unit, kind: "skip", epoch, commit: this.state.commit };
+    this.writes.set(stateKeys.skip(this.append(skip)), encodeLeaf(skip));
+    this.events.push({ type: "skipped", skip, cause });
   }
 
   /** Raises the height: appends a leaf for the state after this change, and records what made it. */

@@ -1,7 +1,8 @@
-import { assert, limits, Overlay, type Steps, utf8 } from "../base/index.ts";
+import { assert, equalBytes, limits, Overlay, type Steps, utf8 } from "../base/index.ts";
 import { type AcceptedBatch, messageCount, messagesOf, segmentBytes } from "../consensus/index.ts";
 import {
   type DueRecord,
+  decodeDue,
   type Executed,
   type Executing,
   encodeState,
@@ -87,6 +88,7 @@ export class Executor {
     this.#config = config;
     this.#view = {
       changes: view.changes,
+      knownSkips: view.knownSkips,
       get: (key) => {
         const unwritten = this.#unwritten.layerWith(key);
         return unwritten === undefined ? view.get(key) : unwritten.get(key);
@@ -116,6 +118,13 @@ export class Executor {
 
   get state(): MirrorState {
     return this.#state;
+  }
+
+  /** Whether execution made a checkpoint of this size and root due. All hosts with the same log choose the same sizes. */
+  hasComputed({ size, root }: Pick<DueRecord, "size" | "root">): boolean {
+    const stored = this.#view.get(stateKeys.due(size));
+    const due = stored && decodeDue(stored);
+    return due?.ok === true && equalBytes(due.value.root, root);
   }
 
   /** Returns the state at a due checkpoint, if it is known. Forgets it and those at smaller ones. */

@@ -268,7 +268,11 @@ export class FollowerHost {
   }: CertifiedCheckpoint): Result<readonly FollowerEffect[]> {
     const { size, root } = checkpoint;
     const due = this.#due.get(size);
-    if (due === undefined) return ok([]);
+    if (due === undefined) {
+      // A log that differs has other sizes too, so this host may have had no checkpoint here.
+      const isOfThisEpoch = size > (this.#network.parent?.at.size ?? 0);
+      return isOfThisEpoch && !this.#executor.hasComputed(checkpoint) ? diverged(size) : ok([]);
+    }
     assert(size > (this.#certified?.due.size ?? 0), "certified checkpoints only grow");
     if (!equalBytes(due.root, root)) return diverged(size);
     this.#certified = { due, leaseS };

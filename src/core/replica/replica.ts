@@ -4,6 +4,7 @@ import type { AcceptedBatch, Protocol } from "../consensus/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
 import type { MirrorState, MirrorView } from "../mirror/index.ts";
 import { type CosignEffect, Cosigning, type SizedCosignature } from "./cosigning.ts";
+import { DivergenceWatch } from "./divergence.ts";
 import type { HostRecord, WriterEffect } from "./effects.ts";
 import { certifiedWrites, Executor, type ExecutorEffect } from "./executor.ts";
 import { mirrorConfigOf } from "./network-config.ts";
@@ -20,6 +21,7 @@ export type ReplicaEffect =
 export class Replica {
   readonly #executor: Executor;
   readonly #cosigning: Cosigning;
+  readonly #divergence: DivergenceWatch;
   readonly #recovery: HostRecovery;
   readonly #protocol: Protocol;
   #certified: CertifiedPoint | undefined;
@@ -38,6 +40,7 @@ export class Replica {
     this.#protocol = network.consensus;
     this.#certified = recovery.certified;
     this.#executor = new Executor(recovery.state, mirrorConfigOf(network, verifier), options.view);
+    this.#divergence = new DivergenceWatch(network, verifier, this.#executor);
     const self = { author, signer: cosignSigner };
     const guard = recovery.guard.checkpoint;
     this.#cosigning = new Cosigning({ network, verifier, self, guard, leaseEveryMs });
@@ -119,7 +122,15 @@ export class Replica {
   }
 
   onCosignature(author: Author, cosignature: SizedCosignature): ReplicaEffect[] {
-    return this.#fromCosigning(this.#cosigning.onCosignature(author, cosignature));
+    const effects = this.#fromCosigning(this.#cosigning.onCosignature(author, cosignature));
+    this.#divergence.onCosignature(author, cosignature);
+    return this.#unlessDiverged(effects);
+  }
+
+  #unlessDiverged(effects: ReplicaEffect[]): ReplicaEffect[] {
+    if (!this.#divergence.hasDiverged) return effects;
+    const detail = "a quorum of writers cosigned another log than this host computed";
+    return [...effects, { type: "violation", detail }];
   }
 
   #fromExecutor(executed: readonly ExecutorEffect[], nowMs: number): ReplicaEffect[] {
@@ -129,13 +140,15 @@ export class Replica {
       if (effect.type !== "mirror" || effect.event.type !== "checkpoint-due") continue;
       effects.push(...this.#fromCosigning(this.#cosigning.onDue(effect.event.due, nowMs)));
     }
-    return effects;
+    this.#divergence.onExecuted();
+    return this.#unlessDiverged(effects);
   }
 
   #fromCosigning(cosigned: readonly CosignEffect[]): ReplicaEffect[] {
     const effects: ReplicaEffect[] = [];
     for (const effect of cosigned) {
       if (effect.type === "certified") {
+        this.#divergence.onCertified(effect.due.size);
         const state = this.#executor.takeDueState(effect.due.size);
         if (state !== undefined) {
           assert(state.log.size >= (this.#certified?.size ?? 0), "certified logs only grow");

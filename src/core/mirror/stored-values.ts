@@ -1,0 +1,75 @@
+import { limits, type Result } from "../base/index.ts";
+import { numbersIn } from "./append.ts";
+import { readNode } from "./directory-node.ts";
+import { keySpaces, stateKeys } from "./keys.ts";
+import { decodeLeaf } from "./leaves.ts";
+import {
+  decodeConviction,
+  decodeDue,
+  decodeHeightRecord,
+  decodeOutcome,
+  decodeReaderProof,
+} from "./records.ts";
+import { decodeSnapshotRecord } from "./state-snapshot.ts";
+
+/** Returns why a value cannot be read; `undefined` if it can. It may also throw. */
+type ValueCheck = (value: Uint8Array, key: string) => string | undefined;
+
+/** The longest key that a snapshot's reader takes. */
+const keyLengthMax = 1024;
+/** The longest value that fits into a piece of a snapshot as its last entry, with room for the framing of the others. */
+const valueBytesMax = 2 * limits.evidenceBytesMax;
+
+const decodedBy =
+  (decode: (value: Uint8Array) => Result<unknown>): ValueCheck =>
+  (value) => {
+    const decoded = decode(value);
+    return decoded.ok ? undefined : decoded.error.detail;
+  };
+const ofLength =
+  (length: number): ValueCheck =>
+  (value) =>
+    value.length === length ? undefined : `it has ${value.length} bytes instead of ${length}`;
+const opaque: ValueCheck = () => undefined;
+const notReplicated: ValueCheck = () => "execution does not write entries of this kind";
+
+/** A new key space needs a row here. */
+const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
+  node: decodedBy(readNode),
+  height: decodedBy(decodeHeightRecord),
+  update: decodedBy(decodeOutcome),
+  leaf: decodedBy(decodeLeaf),
+  hash: ofLength(32),
+  history: ofLength(6),
+  lastChange: ofLength(6),
+  due: decodedBy(decodeDue),
+  checkpoint: notReplicated,
+  evidence: opaque,
+  offence: ofLength(0),
+  conviction: decodedBy(decodeConviction),
+  readerProof: decodedBy(decodeReaderProof),
+  appender: (value) => (numbersIn(value) === undefined ? "it is no client's record" : undefined),
+  appenderTurn: ofLength(32),
+  appended: opaque,
+  messages: ofLength(6),
+  hop: notReplicated,
+  snapshot: decodedBy(decodeSnapshotRecord),
+  file: notReplicated,
+  seal: opaque,
+  jointKey: opaque,
+  skip: decodedBy(decodeLeaf),
+};
+
+const checksByLetter: ReadonlyMap<string, ValueCheck> = new Map(
+  Object.entries(keySpaces).map(([name, letter]) => [letter, checks[name as keyof typeof checks]]),
+);
+const policyPrefix = stateKeys.latestPolicy(0).replace(/0+$/, "");
+
+/** Returns why an entry that execution wrote could not be read from the store or a snapshot. May also throw. */
+export function faultOfEntry(key: string, value: Uint8Array): string | undefined {
+  if (key.length > keyLengthMax || value.length > valueBytesMax)
+    return "it is too long for a snapshot";
+  if (key.charAt(1) === "/")
+    return (checksByLetter.get(key.charAt(0)) ?? notReplicated)(value, key);
+  return (key.startsWith(policyPrefix) ? ofLength(32) : notReplicated)(value, key);
+}

@@ -1,0 +1,113 @@
+import { type Digest, limits, type Steps } from "../base/index.ts";
+import type { Executed } from "./execution.ts";
+import { decodeState, encodeState, genesisState, type MirrorState } from "./state.ts";
+import { faultOfEntry } from "./stored-values.ts";
+
+/** Bytes of store values that count as one unit of `Steps`. */
+const bytesPerWork = 512;
+
+/** Execution wrote something that a restart or a snapshot could not read. */
+export class UnreadableWriteError extends Error {
+  override readonly name = "UnreadableWriteError";
+}
+
+/**
+ * The decoder's bounds on the large maps of the state. Of these only the changed entries are decoded. Every other field is
+ * decoded as a whole if it changed.
+ */
+const entriesMax: Partial<Record<keyof MirrorState, number>> = {
+  pending: limits.pendingUpdatesMax + limits.embargoesMax,
+  opinions: limits.committeeWritersMax ** 2,
+  embargoes: limits.embargoesMax,
+  signings: limits.signingsMax,
+};
+
+/** Supplies the fields that did not change. */
+const blankState = genesisState({
+  policy: { version: 0, administrators: [], publishers: [] },
+  commit: "0".repeat(64) as Digest,
+  timeMs: 0,
+});
+
+/** Checks that what one batch writes can be decoded again. Its cost follows the change, not the state. */
+export class WriteCheck {
+  readonly #before: MirrorState;
+  /** Store values that {@link verifyUnit} has passed. */
+  readonly #passed = new Map<string, Uint8Array>();
+
+  /** `before`: the state before the batch. */
+  constructor(before: MirrorState) {
+    this.#before = before;
+  }
+
+  /** Checks the result of the batch. Throws {@link UnreadableWriteError}. */
+  *verify({ state, writes }: Pick<Executed, "state" | "writes">): Steps<void> {
+    this.#verifyState(state);
+    let bytes = 0;
+    for (const [key, value] of writes) {
+      if (value === undefined) continue;
+      verifyEntry(key, value);
+      bytes += key.length + value.length;
+      if (bytes < 16 * bytesPerWork) continue;
+      yield Math.floor(bytes / bytesPerWork);
+      bytes = 0;
+    }
+  }
+
+  /** Checks what the batch has written so far, after one of its units. Throws {@link UnreadableWriteError}. */
+  verifyUnit({ state, writes }: Pick<Executed, "state" | "writes">): void {
+    this.#verifyState(state);
+    for (const [key, value] of writes) {
+      if (value === undefined || this.#passed.get(key) === value) continue;
+      verifyEntry(key, value);
+      this.#passed.set(key, value);
+    }
+  }
+
+  #verifyState(state: MirrorState): void {
+    readable("the state", () => {
+      const decoded = decodeState(encodeState(changedPart(this.#before, state)));
+      return decoded.ok ? undefined : decoded.error.detail;
+    });
+  }
+}
+
+function verifyEntry(key: string, value: Uint8Array): void {
+  readable(key, () => faultOfEntry(key, value));
+}
+
+/** Throws if `faultOf` returns a fault or throws. */
+function readable(what: string, faultOf: () => string | undefined): void {
+  let fault: string | undefined;
+  try {
+    fault = faultOf();
+  } catch (cause) {
+    throw new UnreadableWriteError(`${what} cannot be decoded again: ${String(cause)}`, { cause });
+  }
+  if (fault !== undefined)
+    throw new UnreadableWriteError(`${what} cannot be decoded again: ${fault}`);
+}
+
+/** A state that has only what differs from `before`. */
+function changedPart(before: MirrorState, after: MirrorState): MirrorState {
+  const part: Record<keyof MirrorState, unknown> = { ...blankState };
+  for (const field of Object.keys(after) as (keyof MirrorState)[]) {
+    const [old, now] = [before[field], after[field]];
+    // The encoding of a scalar may depend on another one.
+    if (old === now && typeof now === "object") continue;
+    // A map that is too large stays whole, so that the codec refuses it.
+    const isSparse =
+      old instanceof Map && now instanceof Map && now.size <= (entriesMax[field] ?? 0);
+    part[field] = isSparse ? changedEntries(old, now) : now;
+  }
+  const { hour, updates } = after.taken;
+  if (after.taken !== before.taken && updates.size <= limits.publishersMax)
+    part.taken = { hour, updates: changedEntries(before.taken.updates, updates) };
+  return part as MirrorState;
+}
+
+function changedEntries<K, V>(before: ReadonlyMap<K, V>, after: ReadonlyMap<K, V>): Map<K, V> {
+  const changed = new Map<K, V>();
+  for (const [key, value] of after) if (before.get(key) !== value) changed.set(key, value);
+  return changed;
+}
