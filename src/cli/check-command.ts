@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { type EpochTrust, type HeldFile, holdersOf } from "../app/client/index.ts";
 import { askFields } from "../app/http/index.ts";
@@ -7,7 +8,16 @@ import { pc } from "./colours.ts";
 import { type CommonOptions, clientOf, withOutput, withTrust } from "./context.ts";
 import { say, sayJson } from "./output.ts";
 import { natural } from "./reading.ts";
-import { hopeOf, type Reason, settledReports, type Waiting } from "./waiting.ts";
+import { embargoText, type Finding, secretFindings } from "./secret-findings.ts";
+import type { Sources } from "./secret-reports.ts";
+import {
+  hopeOf,
+  isStuck,
+  obstaclesOf,
+  type Reason,
+  settledReports,
+  type Waiting,
+} from "./waiting.ts";
 
 /** `smalti check`: whether the whole network keeps its promises at the moment. */
 export function checkCommand(program: Command): void {
@@ -32,15 +42,7 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   const asked = settledReports(trust);
   // It is awaited below.
   asked.catch(() => undefined);
-  const heights = await Promise.all(
-    writers.map(async ({ name, http }) => {
-      const said = await askFields(`${http}/.smalti/status.json`, { patienceMs: 1500 }).catch(
-        () => undefined,
-      );
-      const { height: served } = said ?? {};
-      return { name, height: Number.isSafeInteger(served) ? Number(served) : undefined };
-    }),
-  );
+  const heights = await servedHeights(trust);
   const silent = heights.flatMap((one) => (one.height === undefined ? [one.name] : []));
   const late = heights.flatMap((one) => (Number(one.height) < height ? [one.name] : []));
   const problems: Reason[] = [];
@@ -53,16 +55,48 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   if (silent.length > faults.f + faults.c)
     problems.push({ why: "nothing new can be published until more writers answer" });
   const waiting = await asked;
-  const files = await holdersOf(client, head, {
-    servers: writers.flatMap(({ name, http }) => (silent.includes(name) ? [] : [http])),
-    sample: options.sample,
-  });
+  const servers = writers.flatMap(({ name, http }) => (silent.includes(name) ? [] : [http]));
+  const files = await holdersOf(client, head, { servers, sample: options.sample });
+  const findings = await lastingFindings({ network: trust.network, servers, enough: faults.f + 1 });
+  const notes = findings.filter(({ kind }) => kind === "uncertain").map(reasonOf);
+  problems.push(...findings.filter(({ kind }) => kind !== "uncertain").map(reasonOf));
   problems.push(...files.flatMap((file) => lossOf(file, quorum)));
   if (silent.length <= faults.f + faults.c) problems.push(...(await stuckIn(waiting, trust)));
-  if (options.output === "json") sayJson({ ok: problems.length === 0, height, silent, problems });
-  else tell({ height, silent, problems });
+  problems.push(...(await obstructedIn(waiting, trust, findings)));
+  if (options.output === "json")
+    sayJson({ ok: problems.length === 0, height, silent, problems, notes });
+  else tell({ height, silent, problems, notes });
   if (problems.length > 0)
     throw new CodedError("INCOMPLETE", "the network does not keep all of its promises now");
+}
+
+/** The height that each writer serves; `undefined` for one that does not respond. */
+function servedHeights({
+  network,
+}: EpochTrust): Promise<readonly { readonly name: string; readonly height: number | undefined }[]> {
+  return Promise.all(
+    network.writers.map(async ({ name, http }) => {
+      const said = await askFields(`${http}/.smalti/status.json`, { patienceMs: 1500 }).catch(
+        () => undefined,
+      );
+      const { height: served } = said ?? {};
+      return { name, height: Number.isSafeInteger(served) ? Number(served) : undefined };
+    }),
+  );
+}
+
+const reasonOf = ({ why, next }: Finding): Reason => ({ why, next });
+
+/** Time for key generation and resharing to end, and between two queries, milliseconds. */
+const settleMs = { longest: 10_000, pause: 500 };
+
+/** What is wrong with keys and embargoes. Waits a little for what a new key or epoch explains. */
+async function lastingFindings(sources: Sources): Promise<readonly Finding[]> {
+  for (const endMs = performance.now() + settleMs.longest; ; await sleep(settleMs.pause)) {
+    const findings = await secretFindings(sources);
+    const mayPass = findings.some(({ kind }) => kind === "not-received" || kind === "unfinished");
+    if (!mayPass || performance.now() > endMs) return findings;
+  }
 }
 
 /** Whether a file is at too few writers. Those that did not answer may have it. */
@@ -90,14 +124,41 @@ async function stuckIn(waiting: Waiting, { network }: EpochTrust): Promise<reado
   return problems;
 }
 
+/** The updates that a quorum holds, and that cannot appear all the same. */
+async function obstructedIn(
+  reported: Waiting,
+  { network }: EpochTrust,
+  findings: readonly Finding[],
+): Promise<readonly Reason[]> {
+  // Resharing may have ended since the writers reported.
+  const unusableKeys = (reported.unusableKeys ?? []).filter((key) =>
+    findings.some(({ subject, kind }) => subject === key.subject && kind === key.kind),
+  );
+  const waiting = { ...reported, unusableKeys };
+  const problems: Reason[] = [];
+  for (const update of waiting.updates) {
+    if (!isStuck(update, waiting) || (await isDone(update.id, network))) continue;
+    const { id, tree, embargo } = update;
+    const what =
+      embargo === undefined
+        ? `update ${id.slice(0, 16)} of ${tree}`
+        : `the release of ${embargoText({ id: embargo, tree })}`;
+    for (const reason of obstaclesOf(update, waiting))
+      problems.push({ ...reason, why: `${what} is stuck: ${reason.why}` });
+  }
+  return problems;
+}
+
 function tell({
   height,
   silent,
   problems,
+  notes,
 }: {
   readonly height: number;
   readonly silent: readonly string[];
   readonly problems: readonly Reason[];
+  readonly notes: readonly Reason[];
 }): void {
   if (problems.length === 0)
     say(`${pc.green("sound")}: a quorum serves state ${height}, and nothing waits for ever`);
@@ -105,6 +166,7 @@ function tell({
     say(`${pc.red("problem")}: ${why}`);
     if (next !== undefined) say(`  ${next}`);
   }
+  for (const { why, next } of notes) say(`${pc.yellow("note")}: ${why}\n  ${next}`);
   if (silent.length > 0)
     say(`no answer from ${silent.join(", ")}: nothing is known of what they have`);
 }

@@ -18,6 +18,7 @@ import {
   withTrust,
 } from "./context.ts";
 import { note, say, sayJson, sayTable } from "./output.ts";
+import { embargoProblems } from "./stuck-releases.ts";
 
 /** Releases that are mirrored already and appear at a time. */
 export function embargoCommands(program: Command): void {
@@ -51,8 +52,17 @@ function stateOf({ phase, shown, needs, untilMs, mayAppear }: ListedEmbargo): st
 
 async function list(options: CommonOptions): Promise<void> {
   const trust = await newestTrust(options);
-  const rows = await listEmbargoes(trust, serversOf(options, trust));
-  if (options.output === "json") return sayJson(rows);
+  const servers = serversOf(options, trust);
+  const rows = await listEmbargoes(trust, servers);
+  const problems = await embargoProblems(rows, trust, servers);
+  const problemsOf = ({ id }: ListedEmbargo) => problems.filter((problem) => problem.id === id);
+  if (options.output === "json")
+    return sayJson(
+      rows.map((row) => ({
+        ...row,
+        problems: problemsOf(row).map(({ why, next }) => ({ why, next })),
+      })),
+    );
   if (rows.length === 0) return say("no release waits for its time");
   sayTable(
     ["ID", "TREE", "PUBLISHER", "STATE"],
@@ -60,9 +70,10 @@ async function list(options: CommonOptions): Promise<void> {
       row.id.slice(0, 16),
       unsealedTreeName(row.tree),
       row.publisher.slice(0, 16),
-      stateOf(row),
+      problemsOf(row).some(({ isStuck }) => isStuck) ? "stuck" : stateOf(row),
     ]),
   );
+  for (const { why, next } of problems) say(`\n${why}\n  ${next}`);
 }
 
 async function change(

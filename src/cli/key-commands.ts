@@ -29,9 +29,10 @@ import {
   withTrust,
 } from "./context.ts";
 import { type Found, keyNamed, keysOf, rowsOf } from "./joint-keys.ts";
-import { filesOf, isSame, patternJson, patternText, ruleOf, type Terms } from "./key-rules.ts";
+import { listKeys } from "./key-list.ts";
+import { filesOf, isSame, patternText, ruleOf, type Terms } from "./key-rules.ts";
 import { showKey } from "./key-show.ts";
-import { note, say, sayJson, sayTable } from "./output.ts";
+import { note, say, sayJson } from "./output.ts";
 import { readOwnedKey } from "./owned-key.ts";
 import { natural } from "./reading.ts";
 
@@ -43,7 +44,7 @@ export function keyCommands(program: Command): void {
       "keys that the writers hold together, and nobody alone: for apt, nix, ssh, minisign and others",
     );
   withOutput(withTrust(key.command("ls").description("list these keys and what they sign"))).action(
-    list,
+    listKeys,
   );
   withSigners(
     key
@@ -83,41 +84,6 @@ export function keyCommands(program: Command): void {
 
 const formOption = (what: string): Option =>
   new Option("--as <form>", what).choices([...signatureForms]);
-
-async function list(options: CommonOptions): Promise<void> {
-  const trust = await newestTrust(options);
-  const found = await keysOf(options, trust);
-  const rows = await rowsOf(options, trust);
-  const made = found.map(({ name, publicKey, patterns }) => {
-    const epoch = rows.find((row) => row.publicKey === publicKey)?.epoch;
-    return { name, publicKey, signs: patterns.filter((pattern) => pattern !== noRule), epoch };
-  });
-  const coming = rows.filter(({ publicKey }) => publicKey === undefined);
-  if (options.output === "json")
-    return sayJson([
-      ...made.map((one) => ({ ...one, signs: one.signs.map(patternJson) })),
-      ...coming,
-    ]);
-  if (made.length + coming.length === 0)
-    return say("the writers hold no key together; make one with: smalti key create NAME");
-  sayTable(
-    ["name", "signs", "state", "public key"],
-    [
-      ...made.flatMap(({ name, publicKey, signs, epoch }) => {
-        const [first = "", ...others] = signs.map(patternText);
-        const isReady = epoch === trust.network.epoch;
-        const state = isReady ? "ready" : "is being handed to the present writers";
-        return [[name, first, state, publicKey], ...others.map((text) => ["", text, "", ""])];
-      }),
-      ...coming.map(({ name, waitsFor = [] }) => [
-        name,
-        "",
-        `is being made${waitsFor.length === 0 ? "" : `, waits for ${waitsFor.join(", ")}`}`,
-        "",
-      ]),
-    ],
-  );
-}
 
 /** Time to wait until the writers have made a key, until it says for whom, and between two looks, milliseconds. */
 const [patienceMs, silentMs, pauseMs] = [720_000, 5000, 300];

@@ -177,6 +177,8 @@ export async function publish(
   const writers = serversOf(options, trust);
   const how = { trust, writers, signer, plan, local, ...upload.listeners };
   if (untilMs !== undefined) {
+    // It loads the writers' signing code, which other updates do not need.
+    await (await import("./signing-obstacles.ts")).warnIfUnsignable(how);
     const sealed = await withTemporary("a sealed copy of the changed files", (directory) =>
       publishEmbargoed({ ...how, untilMs, directory }),
     ).finally(() => upload.stop());

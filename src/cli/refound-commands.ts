@@ -34,6 +34,7 @@ import {
 } from "./context.ts";
 import { requestIn } from "./join-request.ts";
 import { note, say, sayJson } from "./output.ts";
+import { secretsLostWith } from "./refound-losses.ts";
 import { refoundTogether, type ShownBase } from "./refound-together.ts";
 
 interface RefoundOptions extends DeciderOptions, Partial<CeremonyFlags> {
@@ -106,6 +107,9 @@ async function refound(files: readonly string[], options: RefoundOptions): Promi
     options.out ?? options.sign ?? `epoch-${trust.network.epoch + 1}.refounding`,
   );
   await writeFile(file, wire);
+  const { members } = said.value.refounding.configuration;
+  const sources = { network: trust.network, servers: everybody(options, trust) };
+  for (const loss of await secretsLostWith(members, sources)) note(loss);
   const told = missing > 0 ? [] : await announce(wire, trust, options);
   const { network: anew } = said.value;
   const isOrdering = anew !== undefined && options.althoughAlive !== true && (await takeOver(anew));

@@ -2,7 +2,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { EpochTrust } from "../app/client/index.ts";
 import type { PublicKey } from "../core/base/index.ts";
 import { note } from "./output.ts";
-import { aboutUpdate, settledReports } from "./waiting.ts";
 
 /** Time until a command says why its update does not appear yet, and between two looks, milliseconds. */
 const longMs = 8000;
@@ -35,6 +34,8 @@ async function reasonsOf(
   trust: EpochTrust,
   { tree, publisher }: Awaited,
 ): Promise<readonly string[]> {
+  // Loaded late, because most updates never wait this long.
+  const { aboutUpdate, settledReports } = await import("./waiting.ts");
   const waiting = await settledReports(trust);
   if (!waiting.isSettled) return [];
   const own = waiting.updates.filter((one) => one.tree === tree && one.publisher === publisher);

@@ -3,6 +3,8 @@ import { askAny, type EpochTrust } from "../app/client/index.ts";
 import { askFields, askJson } from "../app/http/index.ts";
 import { CodedError } from "../core/base/index.ts";
 import { stuckAmong, type Wait } from "../core/time/index.ts";
+import { embargoCure } from "./secret-findings.ts";
+import { certifiedRules, type UnusableKey, unusableKeys } from "./signing-obstacles.ts";
 
 /** Why something waits, and who can end that. */
 export interface Reason {
@@ -29,6 +31,8 @@ const update = v.object({
   unsigned: v.optional(
     v.object({ untilMs: v.optional(v.number()), problem: v.optional(v.string()) }),
   ),
+  embargo: v.optional(v.string()),
+  forbidden: v.optional(v.string()),
 });
 const report = v.object({ updates: v.array(update) });
 type Update = v.InferOutput<typeof update>;
@@ -47,12 +51,22 @@ export interface Waiting {
   readonly opinions: ReadonlyMap<string, string>;
   /** Whether all of it held at one moment. Otherwise much is changing, and some may be over already. */
   readonly isSettled: boolean;
+  /** Keys that cannot sign at present. Queried only if an update waits for signatures. */
+  readonly unusableKeys?: readonly UnusableKey[];
 }
 
 /** What the order says of an update, the same on every host. */
 export type Ordered = Pick<
   Update,
-  "id" | "tree" | "publisher" | "acceptedMs" | "heldBy" | "missingApprovals" | "unsigned"
+  | "id"
+  | "tree"
+  | "publisher"
+  | "acceptedMs"
+  | "heldBy"
+  | "missingApprovals"
+  | "unsigned"
+  | "embargo"
+  | "forbidden"
 >;
 
 /** Time in which a writer must tell its status, and what waits, milliseconds. */
@@ -114,12 +128,31 @@ export function orderedIn(answers: readonly Report[], enough: number): readonly 
     const says = (name: string): number => rows.filter((row) => row.heldBy.includes(name)).length;
     const heldBy = [...names].filter((name) => says(name) >= enough).sort();
     const missing = rows.map((row) => row.missingApprovals).sort((a, b) => a - b);
-    const [unsigned] = rows.flatMap((row) => row.unsigned ?? []).slice(enough - 1);
-    const { unsigned: _, ...rest } = first;
+    const { unsigned: _, embargo: _embargo, forbidden: _forbidden, ...rest } = first;
     const missingApprovals = missing[enough - 1] ?? 0;
-    const signing = unsigned === undefined ? {} : { unsigned };
-    return [{ ...rest, heldBy, missingApprovals, ...signing }];
+    return [{ ...rest, heldBy, missingApprovals, ...confirmedIn(rows, enough) }];
   });
+}
+
+/** The optional facts about an update that `enough` of its rows have alike. */
+function confirmedIn(
+  rows: readonly Update[],
+  enough: number,
+): Pick<Update, "unsigned" | "embargo" | "forbidden"> {
+  const confirmed = <T>(factOf: (row: Update) => T | undefined): T | undefined => {
+    const values = rows.flatMap((row) => factOf(row) ?? []);
+    return values.find((value) => values.filter((other) => other === value).length >= enough);
+  };
+  const untilMs = confirmed(({ unsigned }) => unsigned?.untilMs);
+  const problem = confirmed(({ unsigned }) => unsigned?.problem);
+  const embargo = confirmed((row) => row.embargo);
+  const forbidden = confirmed((row) => row.forbidden);
+  const isUnsigned = rows.filter(({ unsigned }) => unsigned !== undefined).length >= enough;
+  return {
+    ...(isUnsigned ? { unsigned: { untilMs, problem } } : {}),
+    ...(embargo === undefined ? {} : { embargo }),
+    ...(forbidden === undefined ? {} : { forbidden }),
+  };
 }
 
 const opinions = v.object({
@@ -162,7 +195,11 @@ export async function settledReports(trust: EpochTrust): Promise<Waiting> {
   }
   const known = up.size === writers.length ? undefined : await opinionsOf(writers);
   const busy = new Set([...up].filter((name) => now.writers.get(name) === undefined));
-  return { ...now, needed: quorum, busy, opinions: known ?? new Map(), isSettled };
+  const waiting = { ...now, needed: quorum, busy, opinions: known ?? new Map(), isSettled };
+  if (now.updates.every(({ unsigned }) => unsigned === undefined)) return waiting;
+  const servers = writers.flatMap(({ name, http }) => (up.has(name) ? [http] : []));
+  const rules = await certifiedRules(trust, servers).catch(() => []);
+  return { ...waiting, unusableKeys: await unusableKeys(rules, trust, servers) };
 }
 
 function waitsIn({ writers }: Pick<Waiting, "writers">): string {
@@ -186,7 +223,7 @@ export function hopeOf(one: Ordered, waiting: Waiting): "some" | "silent" | "non
   const silent = [...writers].flatMap(([name, said]) =>
     said === undefined && !busy.has(name) ? [name] : [],
   );
-  const isStuck = (mayReturn: boolean): boolean => {
+  const isDeadlocked = (mayReturn: boolean): boolean => {
     const waits = new Map<string, Wait>([[one.id, { needs: missing, of: others }]]);
     for (const name of silent) if (!mayReturn) waits.set(name, { needs: 1, of: [] });
     for (const name of others) {
@@ -198,7 +235,7 @@ export function hopeOf(one: Ordered, waiting: Waiting): "some" | "silent" | "non
     }
     return missing > 0 && stuckAmong(waits).has(one.id);
   };
-  return isStuck(true) ? "none" : isStuck(false) ? "silent" : "some";
+  return isDeadlocked(true) ? "none" : isDeadlocked(false) ? "silent" : "some";
 }
 
 const rowOf = ({ id }: Ordered, said: Report | undefined): Update | undefined =>
@@ -224,20 +261,64 @@ export function aboutUpdate(one: Ordered, waiting: Waiting): Explained {
     });
   if (heldBy.length < needed) reasons.push(...aboutHolders(one, waiting));
   if (one.unsigned !== undefined) reasons.push(...aboutSigners(one, waiting));
-  const what = `update ${id.slice(0, 16)} of ${tree} by ${publisher.slice(0, 16)} is accepted`;
+  const prefix = isStuck(one, waiting) ? "it is stuck: " : "";
+  for (const reason of obstaclesOf(one, waiting))
+    reasons.push({ ...reason, why: prefix + reason.why });
+  const how =
+    one.embargo === undefined ? "accepted" : `released by embargo ${one.embargo.slice(0, 16)}`;
+  const what = `update ${id.slice(0, 16)} of ${tree} by ${publisher.slice(0, 16)} is ${how}`;
   return { what, reasons };
 }
 
+/** Whether an update does not appear until somebody acts. With a timeout for its signatures, it appears in the end. */
+export function isStuck(update: Ordered, waiting: Waiting): boolean {
+  return !hasTimeout(update) && obstaclesOf(update, waiting).length > 0;
+}
+
+const hasTimeout = ({ forbidden, unsigned }: Ordered): boolean =>
+  forbidden === undefined && unsigned?.untilMs !== undefined;
+
+/** Why an update cannot appear as it is until somebody acts, although the writers hold it. */
+export function obstaclesOf(
+  update: Ordered,
+  { unusableKeys: keys = [] }: Waiting,
+): readonly Reason[] {
+  const { tree, publisher, unsigned, embargo, forbidden } = update;
+  const obstacles: Required<Reason>[] = [];
+  const withdraw = embargo === undefined ? "" : `${embargoCure(embargo)}; or `;
+  if (forbidden !== undefined)
+    obstacles.push({
+      why: `its publisher may no longer write ${forbidden}`,
+      next: `${withdraw}grant the right again: smalti publisher grant ${publisher} TREE... --key FILE`,
+    });
+  if (unsigned?.problem !== undefined)
+    obstacles.push({
+      why: `the writers cannot sign its files: ${unsigned.problem}`,
+      next: `${withdraw}let it appear unsigned: smalti key unsign NAME PATTERN --sign-with FILE (see smalti key ls)`,
+    });
+  if (unsigned !== undefined) obstacles.push(...keys.filter((key) => key.tree === tree));
+  return obstacles.map(({ why, next }) => ({ why, next }));
+}
+
 /** Why the writers have not signed the files of an update yet. */
-function aboutSigners({ id, unsigned }: Ordered, { writers }: Waiting): readonly Reason[] {
+function aboutSigners(update: Ordered, waiting: Waiting): readonly Reason[] {
+  const { id, unsigned } = update;
+  const { writers } = waiting;
   const { untilMs } = unsigned ?? {};
   const end = untilMs === undefined ? "" : `, at most until ${new Date(untilMs).toISOString()}`;
   const problems = [...writers].flatMap(([name, said]) => {
     const problem = said?.updates.find((other) => other.id === id)?.unsigned?.problem;
-    return problem === undefined ? [] : [{ why: `${name}: ${problem}` }];
+    // What enough writers report is an obstacle of its own.
+    return problem === undefined || problem === unsigned?.problem
+      ? []
+      : [{ why: `${name}: ${problem}` }];
   });
-  const next = "see whether the present writers have the key: smalti key ls";
-  return [{ why: `until the writers have signed its files${end}`, next }, ...problems];
+  const why = `until the writers have signed its files${end}`;
+  if (obstaclesOf(update, waiting).length > 0) return [{ why }, ...problems];
+  return [
+    { why, next: "see whether the present writers have the key: smalti key ls" },
+    ...problems,
+  ];
 }
 
 function aboutHolders(one: Ordered, waiting: Waiting): readonly Reason[] {

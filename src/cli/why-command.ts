@@ -1,14 +1,18 @@
 import type { Command } from "commander";
-import type { EpochTrust } from "../app/client/index.ts";
+import { type EpochTrust, listEmbargoes } from "../app/client/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
 import { HttpWay, RegisterClient } from "../app/registers/index.ts";
 import { CodedError, isDigest } from "../core/base/index.ts";
+import { unsealedTreeName } from "../core/mirror/index.ts";
 import { isDone, outcomeOf, relationOf, type Way, wayOf } from "./before.ts";
 import { epochReport, newestTrust } from "./change.ts";
 import { pc } from "./colours.ts";
-import { type CommonOptions, withOutput, withTrust } from "./context.ts";
+import { type CommonOptions, serversOf, withOutput, withTrust } from "./context.ts";
 import { note, say, sayJson } from "./output.ts";
 import { splitTarget } from "./reading.ts";
+import { embargoText, isClosed } from "./secret-findings.ts";
+import { certifiedRules, unusableKeys } from "./signing-obstacles.ts";
+import { embargoProblems } from "./stuck-releases.ts";
 import { aboutUpdate, type Explained, type Reason, settledReports } from "./waiting.ts";
 
 /** `smalti why`: what an update, a change, a tree or a register waits for. */
@@ -54,10 +58,11 @@ async function explained(
   if (!waiting.isSettled)
     note("smalti: much is changing at the moment; some of this may be over already");
   const { tree } = splitTarget(what);
+  const servers = serversOf(options, trust);
   const updates = waiting.updates.filter(
-    ({ id, tree: of }) => of === tree || (what.length >= 8 && id.startsWith(what)),
+    (update) => update.tree === tree || isNamed(update.id, what) || isNamed(update.embargo, what),
   );
-  const open: Explained[] = [];
+  const open = [...(await aboutEmbargoes(what, trust, servers))];
   // Writers that are behind still list what is done.
   for (const one of updates)
     if (!(await isDone(one.id, trust.network))) open.push(aboutUpdate(one, waiting));
@@ -70,7 +75,41 @@ async function explained(
       `nothing that waits has an id that begins with ${what}; what is done needs its whole id`,
     );
   }
+  const rules = (await certifiedRules(trust, servers).catch(() => [])).filter(
+    ({ rule }) => rule.tree === tree,
+  );
+  const keys = await unusableKeys(rules, trust, servers);
+  const reasons = keys.map(({ why, next }) => ({ why, next }));
+  if (reasons.length > 0)
+    return [{ what: `any new update of ${tree} that needs a signature is accepted`, reasons }];
   return [{ what: `no update of ${tree} waits; see: smalti log ${tree}`, reasons: [] }];
+}
+
+const isNamed = (id: string | undefined, prefix: string): boolean =>
+  prefix.length >= 8 && id?.startsWith(prefix) === true;
+
+/** The closed embargoes of a tree, or the one with this id. */
+async function aboutEmbargoes(
+  what: string,
+  trust: EpochTrust,
+  servers: readonly string[],
+): Promise<readonly Explained[]> {
+  const { tree } = splitTarget(what);
+  const closed = (await listEmbargoes(trust, servers)).filter(
+    (row) => isClosed(row) && (unsealedTreeName(row.tree) === tree || isNamed(row.id, what)),
+  );
+  const problems = await embargoProblems(closed, trust, servers);
+  return closed.map((row) => {
+    const until = row.mayAppear
+      ? `until ${new Date(row.untilMs).toISOString()}, and until ${row.needs} writers have revealed their shares`
+      : "until its publisher may write the tree again";
+    const stuck = problems.filter(({ id, isStuck }) => id === row.id && isStuck);
+    const reasons = stuck.map(({ why, next }) => ({
+      why: `it is stuck: ${why}`,
+      ...(next === undefined ? {} : { next }),
+    }));
+    return { what: `${embargoText(row)} is sealed`, reasons: [{ why: until }, ...reasons] };
+  });
 }
 
 /** Says which of two updates can have caused the other. */

@@ -164,3 +164,27 @@ test("a position with any bit flipped is refused; one without a checksum is stil
   assert.ok(readPosition(first).ok);
   assert.deepEqual(readPosition(first), readPosition(position));
 });
+
+test("a listener needs no store entry of the embargoes, keys and signings in its position", () => {
+  const id = sha256(Buffer.from("secret")) as Digest;
+  const { publicKey } = signer("publisher");
+  const embargo = { tree: "t~00000000", publisher: publicKey, untilMs: 0, epoch: 0, about: id };
+  const key = { by: id, createdS: 0, publicKey, epoch: 0, round: 1, words: 0 };
+  const state: MirrorState = {
+    ...initialState(network),
+    embargoes: new Map([[id, { ...embargo, phase: "open", awaited: id }]]),
+    jointKeys: new Map([["k", { ...key, certificate: undefined, number: undefined }]]),
+    signings: new Map([[id, { key: "k", by: 1, sinceMs: untilMs, isDone: false, words: 0 }]]),
+  };
+  const saved = encodePosition({ group, epoch: 0, next: 0, state, clients: [], entries: [] });
+  const restored = Listener.restored(network, verifier, saved);
+  assert.ok(restored.ok);
+  const segments = [segmentOf(messageKinds.application, [Buffer.from("hello")])];
+  const payloads = [{ author: Author(0), segments, tickets: [] }];
+  const heard = restored.value.take({ index: 1, digest: id, tsMs: untilMs, payloads });
+  assert.equal(heard.length, 1);
+  const position = readPosition(restored.value.position(1));
+  assert.ok(position.ok);
+  const { embargoes, jointKeys, signings } = position.value.state;
+  assert.equal(embargoes.size + jointKeys.size + signings.size, 0);
+});

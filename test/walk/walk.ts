@@ -110,12 +110,22 @@ export async function checkEach(world: World): Promise<void> {
   for (const name of model.stopped) await world.host(name).start();
   // With nobody lying and everybody up, nothing may be amiss. A new network has no state that it could show.
   if (model.liars.size === 0 && !model.isOver && model.files.size + model.log.size > 0) {
-    const isSound = (): Promise<boolean> =>
+    // Only the loss of the key in a refounding is a problem, for as long as nobody revokes it.
+    const isKeyLost = model.files.has("signed") && !model.holdsKey;
+    const isAsExpected = (): Promise<boolean> =>
       world.type("check").then(
-        () => true,
-        () => false,
+        () => !isKeyLost,
+        (error: unknown) =>
+          isKeyLost &&
+          String(error)
+            .match(/problem: .{0,17}/g)
+            ?.join() === "problem: key joint is lost",
       );
-    await until(isSound, wholeMs, "the whole network is sound");
+    await until(
+      isAsExpected,
+      wholeMs,
+      isKeyLost ? "the lost key is the only problem" : "the whole network is sound",
+    );
   }
   const kept = hosts.filter(({ name, isRunning }) => isRunning && !model.liars.has(name));
   for (const { name, url } of kept) {

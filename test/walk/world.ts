@@ -74,6 +74,8 @@ export interface Setting {
   readonly lie?: HostFault | undefined;
   /** Default: four. */
   readonly writers?: 3 | 4;
+  /** Protocol version of the first epoch. Default: the newest. */
+  readonly protocol?: number;
 }
 
 /** A host that people start and stop. */
@@ -105,6 +107,7 @@ export interface Ground {
     readonly writers: number;
     readonly readers: number;
     readonly consensus: string;
+    readonly protocol?: number;
     readonly liars: Readonly<Record<string, HostFault>>;
   }): Promise<Founded>;
   /** Free ports. */
@@ -184,7 +187,8 @@ export class World {
     const liars = lie === undefined ? {} : { [liar]: lie };
     // Its attack is a race, which it must win in every view.
     if (lie === "reopen") ground.favour?.(liar);
-    const net = await ground.found({ writers, readers: 1, consensus, liars });
+    const version = setting.protocol === undefined ? {} : { protocol: setting.protocol };
+    const net = await ground.found({ writers, readers: 1, consensus, liars, ...version });
     const bucket = await MemoryBucket.open();
     const lying = { liars: new Set(Object.keys(liars)), lie };
     const world = new World({ net, bucket, ...lying }, directory, ground);

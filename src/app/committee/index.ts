@@ -16,7 +16,7 @@ export {
 export { epochRoutes } from "./epoch-routes.ts";
 export { SplitReachedError, storeHops } from "./hops.ts";
 export { Joining } from "./joining.ts";
-export { isKeyLost } from "./lost-key.ts";
+export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
 export { OncePerCommit } from "./once-per-commit.ts";
 export { OrderClock } from "./order-clock.ts";
 export { RefoundingDesk, whyContested } from "./refounding-desk.ts";

@@ -16,6 +16,7 @@ import type { StateStore } from "../../io/ports/index.ts";
 import { answer, bodyOf } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 import { RecentActions } from "../pace/index.ts";
+import { OncePerCommit } from "./once-per-commit.ts";
 
 /** A word is not submitted again within this time, milliseconds. Each embargo has room for `orderedMax`. */
 const [againMs, orderedMax] = [5000, 4 * limits.committeeWritersMax];
@@ -29,27 +30,37 @@ interface DeskParts {
   readonly store: { readonly state: StateStore };
 }
 
+/** Tells whether an ordered complaint may have revealed shares of an embargo. */
+interface Exposures {
+  exposureOf(id: Digest): string;
+}
+
 /** An embargo, for whoever asks. */
-interface EmbargoRow extends Pick<Embargo, "tree" | "publisher" | "untilMs" | "phase"> {
+interface EmbargoRow extends Pick<Embargo, "tree" | "publisher" | "untilMs" | "phase" | "epoch"> {
   readonly id: Digest;
   /** Whether the publisher still has the right to the tree. */
   readonly mayAppear: boolean;
   /** Writers who showed their shares, and how many must. */
   readonly shown: number;
   readonly needs: number;
+  /** While it is closed: whether an ordered complaint may have revealed shares. */
+  readonly exposure?: string;
 }
 
 /** Lists the embargoes, and takes what writers of an earlier epoch say about their shares. */
 export class ShareDesk {
   readonly #of: DeskParts;
+  readonly #exposures: Exposures;
+  readonly #submissions = new OncePerCommit();
   readonly #ordered = new RecentActions(againMs, orderedMax);
   /** The rows that were made last, of which state, and when. */
   #made:
     | { readonly rows: readonly EmbargoRow[]; of: MirrorState["embargoes"]; atMs: number }
     | undefined;
 
-  constructor(of: DeskParts) {
-    this.#of = of;
+  constructor(deps: DeskParts, exposures: Exposures) {
+    this.#of = deps;
+    this.#exposures = exposures;
   }
 
   /** Reuses rows for a second while no embargo changes: each is a record of many shares. */
@@ -58,18 +69,22 @@ export class ShareDesk {
     const now = performance.now();
     if (this.#made?.of !== embargoes || now > this.#made.atMs + rowsForMs)
       this.#made = { rows: this.#rows(), of: embargoes, atMs: now };
-    return this.#made.rows;
+    return this.#made.rows.map((row) =>
+      row.phase === "sealed" || row.phase === "due"
+        ? { ...row, exposure: this.#exposures.exposureOf(row.id) }
+        : row,
+    );
   }
 
   #rows(): readonly EmbargoRow[] {
     const { role, store } = this.#of;
-    return [...role.state.embargoes].flatMap(([id, { tree, publisher, untilMs, phase }]) => {
+    return [...role.state.embargoes].flatMap(([id, { tree, publisher, untilMs, phase, epoch }]) => {
       const stored = store.state.get(stateKeys.seal(id));
       if (stored === undefined) return [];
       const { shown, holders } = decodeSeal(stored);
       const { policy, tsMs } = role.state;
       const mayAppear = mayWrite(policy, { tree, publisher }, tsMs);
-      const row = { id, tree, publisher, untilMs, phase, mayAppear };
+      const row = { id, tree, publisher, untilMs, phase, epoch, mayAppear };
       return [{ ...row, shown: shown.size, needs: holders.needs }];
     });
   }
@@ -85,10 +100,18 @@ export class ShareDesk {
     const found = pendingShare(word.value, at);
     if (!found.ok) return found;
     const { about, epoch, number, says } = word.value;
-    const begun = this.#ordered.begin(`${epoch} ${number} ${says.kind}`, about);
-    if (begun === "full") return fail("BUSY", "too many words about this embargo; try again");
-    const ordered = begun === "new" ? role.order(messageKinds.share, wire) : ok(undefined);
-    return ordered.ok ? ok({ ok: true }) : ordered;
+    const name = `${epoch} ${number} ${says.kind}`;
+    const begun = this.#ordered.begin(name, about);
+    if (begun === "full")
+      return fail(
+        "BUSY",
+        "too many share messages are pending for this embargo; retry in a few seconds",
+      );
+    if (role.whyNot !== undefined) return { ok: false, error: role.whyNot };
+    const submit = (): boolean => role.order(messageKinds.share, wire).ok;
+    if (begun === "new")
+      this.#submissions.submit(`${about} ${name}`, role.state.commit.index, submit);
+    return ok({ ok: true });
   }
 }
 

@@ -1,6 +1,12 @@
 import type { Digest } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
-import { AuditReports, EvidenceDesk, MirrorList, PossessionDesk } from "../accountability/index.ts";
+import {
+  AuditReports,
+  EvidenceDesk,
+  ExposureScan,
+  MirrorList,
+  PossessionDesk,
+} from "../accountability/index.ts";
 import {
   ChangeDesk,
   ClockWatch,
@@ -116,6 +122,7 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
   // Readers sign nothing that the order's time depends on.
   const clocks = writer && new ClockWatch(of);
   const signer = new JointSigner(of);
+  const exposure = new ExposureScan(of);
   const served = servedBy(of, {
     clocks,
     ...{ audits, mirrors, snapshots, refounding },
@@ -125,8 +132,8 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
     changes: new ChangeDesk(of),
     splits: new SplitDesk(of),
     time: new TimeDesk(of),
-    shares: new ShareDesk(of),
-    jointKeys: new JointKeyDesk(of),
+    shares: new ShareDesk(of, exposure),
+    jointKeys: new JointKeyDesk(of, exposure),
     fetches: new FetchDesk(of),
     approvals: new ApprovalDesk(role, verifier),
     ways: new Ways(of),
@@ -153,6 +160,7 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
     ...of.services,
     { start: () => content.goOn() },
     ...[mirrors, snapshots, refounding, collector, upkeep, scrubber, new ShareKeeper(of), signer],
+    exposure,
     ...(clocks === undefined ? [] : [clocks]),
   );
   return { ...of, served, collector, running };

@@ -2,7 +2,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Author, Digest, PublicKey } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import {
+  type Change,
   type ChangesRef,
+  forbiddenPath,
+  mayWrite,
   missingApprovals,
   type PendingUpdate,
   type UpdateRecord,
@@ -41,6 +44,10 @@ interface WaitingUpdate {
   readonly witness?: WitnessReport;
   /** Whether the writers still have to sign files of it, until when it waits for that, and why they cannot. */
   readonly unsigned?: { readonly untilMs?: number; readonly problem?: string };
+  /** The embargo that released it. Such an update is never refused for a right that may return, and never expires. */
+  readonly embargo?: Digest;
+  /** The tree, or `TREE/path`, that the publisher of a released update may not write at present. */
+  readonly forbidden?: string;
 }
 
 /**
@@ -118,11 +125,8 @@ export class WaitingDesk {
     return { commit: commit.index, needed: network.quorum, updates };
   }
 
-  async #rowOf(
-    one: PendingUpdate,
-    { tree, changes }: UpdateRecord,
-    isSmall: boolean,
-  ): Promise<WaitingUpdate> {
+  async #rowOf(one: PendingUpdate, record: UpdateRecord, isSmall: boolean): Promise<WaitingUpdate> {
+    const { tree, changes } = record;
     const { network, role, self, witnessOf } = this.#of;
     const { id, publisher, acceptedMs, heldBy } = one;
     const isHeld = self === undefined || heldBy.has(self);
@@ -135,7 +139,23 @@ export class WaitingDesk {
       ...(lacks === undefined ? {} : { lacks }),
       ...(witness === undefined ? {} : { witness }),
       ...this.#unsigned(one),
+      ...(await this.#released(id, record, isSmall)),
     };
+  }
+
+  async #released(
+    id: Digest,
+    record: UpdateRecord,
+    isSmall: boolean,
+  ): Promise<Pick<WaitingUpdate, "embargo" | "forbidden">> {
+    const { embargoes, policy, tsMs } = this.#of.role.state;
+    const [embargo] = [...embargoes].find(([, { awaited }]) => awaited === id) ?? [];
+    if (embargo === undefined) return {};
+    if (!mayWrite(policy, record, tsMs)) return { embargo, forbidden: record.tree };
+    const changes = isSmall ? await this.#changes(record.changes) : undefined;
+    const paths = changes?.map(({ path }) => path) ?? [];
+    const path = forbiddenPath(policy, record, { tsMs, paths });
+    return path === undefined ? { embargo } : { embargo, forbidden: `${record.tree}/${path}` };
   }
 
   #unsigned({ id, unsignedMs }: PendingUpdate): Pick<WaitingUpdate, "unsigned"> {
@@ -145,14 +165,20 @@ export class WaitingDesk {
     return { unsigned: { ...until, ...(problem === undefined ? {} : { problem }) } };
   }
 
-  async #lacking({ digest }: ChangesRef): Promise<Lacking | undefined> {
+  /** Reads a change list; `undefined` if this host lacks it. */
+  async #changes({ digest }: ChangesRef): Promise<readonly Change[] | undefined> {
     const { blobs, fetcher } = this.#of;
-    const none = { path: undefined, digest };
-    if (!blobs.has(digest)) return none;
+    if (!blobs.has(digest)) return undefined;
     const list = await fetcher.lists.read(digest).catch(() => undefined);
     const read = list && (await runInSlices(list.read()));
-    if (read?.ok !== true) return none;
-    for (const { path, leaf } of read.value.changes)
+    return read?.ok === true ? read.value.changes : undefined;
+  }
+
+  async #lacking(list: ChangesRef): Promise<Lacking | undefined> {
+    const { blobs } = this.#of;
+    const changes = await this.#changes(list);
+    if (changes === undefined) return { path: undefined, digest: list.digest };
+    for (const { path, leaf } of changes)
       if (leaf?.kind === "file" && !blobs.has(leaf.digest)) return { path, digest: leaf.digest };
     return undefined;
   }

@@ -49,8 +49,8 @@ interface Task {
   readonly timeOf: (path: string) => number;
   /** What is at a path now. */
   readonly leafAt: (path: string) => Leaf | undefined;
-  readonly blobs: BlobStore;
-  readonly hashes: ContentHashes;
+  readonly blobs: Pick<BlobStore, "read">;
+  readonly hashes: Pick<ContentHashes, "of">;
   readonly sign: (key: string, messages: readonly Uint8Array[]) => Promise<readonly Uint8Array[]>;
   /** Runs what takes processor and disk, when it is its turn. */
   readonly work: (step: () => Promise<void>) => Promise<void>;
@@ -88,6 +88,7 @@ function contentOf({ path, leaf }: ToSign, of: Task, written: Uint8Array | undef
 
 /** A file whose signatures are being made. */
 interface Making {
+  readonly path: string;
   readonly key: string;
   readonly maker: AsyncGenerator<readonly Uint8Array[], MadeFiles, readonly Uint8Array[]>;
 }
@@ -205,7 +206,7 @@ function makingOf(file: ToSign, of: Task, made: MadeFiles): Making {
   const signatory = { name, createdS, number, publicKey, timeS: of.timeOf(path), days };
   const isWritten = !isInside(file) && of.rulesOn(path).some(({ rule }) => rule.form === "nix");
   const content = contentOf(file, of, isWritten ? made.get(path) : undefined);
-  return { key: name, maker: forms[form](content, signatory) };
+  return { path, key: name, maker: forms[form](content, signatory) };
 }
 
 /** Goes through files step by step, so that many messages are signed together. */
@@ -222,10 +223,10 @@ async function finish(
   while (open.length > 0) {
     const steps: (Making & { readonly messages: readonly Uint8Array[] })[] = [];
     await of.work(async () => {
-      for (const { key, maker, signatures } of open) {
+      for (const { path, key, maker, signatures } of open) {
         const step = await maker.next(signatures);
         if (step.done === true) done.push(step.value);
-        else steps.push({ key, maker, messages: step.value });
+        else steps.push({ path, key, maker, messages: withinLimit(path, step.value) });
       }
     });
     const signed = new Map<string, Uint8Array[]>();
@@ -233,12 +234,23 @@ async function finish(
       const messages = steps.filter((one) => one.key === key).flatMap((one) => one.messages);
       signed.set(key, [...(await of.sign(key, messages))]);
     }
-    open = steps.map(({ key, maker, messages }) => ({
-      ...{ key, maker },
+    open = steps.map(({ path, key, maker, messages }) => ({
+      path,
+      key,
+      maker,
       signatures: signed.get(key)?.splice(0, messages.length) ?? [],
     }));
   }
   return done;
+}
+
+/** Throws UNSIGNABLE if a message is too long for a signing request. */
+function withinLimit(path: string, messages: readonly Uint8Array[]): readonly Uint8Array[] {
+  if (messages.every(({ length }) => length <= limits.signedBytesMax)) return messages;
+  throw new UnsignableError(
+    path,
+    `this form signs the content itself, which may have ${limits.signedBytesMax} bytes; choose one that signs its hash: minisign, ssh or openpgp`,
+  );
 }
 
 function* withMade(

@@ -204,6 +204,14 @@ export class BatchArchive {
     return this.#entry(index) !== undefined;
   }
 
+  /** The index of the first stored batch from `index` on. */
+  nextStored(index: number): number | undefined {
+    if (this.has(index)) return index;
+    const range = { start: logKeys.batch(index), end: logKeys.batch(2 ** 47), limit: 1 };
+    for (const [key] of this.#state.range(range)) return indexOf(key);
+    return undefined;
+  }
+
   /** Whether the batch after `after` was accepted but is not stored: it was dropped, or never arrived. */
   lacks(after: number): boolean {
     return after < (this.tip?.index ?? 0) && !this.has(after + 1);

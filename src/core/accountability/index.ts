@@ -1,5 +1,6 @@
 export type { Court } from "./court.ts";
 export {
+  decodeEvidence,
   type Evidence,
   encodeEvidence,
   evidenceId,

@@ -118,6 +118,7 @@ export {
   unsealedTreeName,
 } from "./path.ts";
 export {
+  forbiddenPath,
   isTreePattern,
   mayApprove,
   mayRegister,

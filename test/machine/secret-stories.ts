@@ -1,0 +1,191 @@
+// Plays one story about stuck, lost or exposed secrets in simulated time, as a process of its own: secret-stories.js NAME
+import "./install.ts";
+import assert from "node:assert/strict";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { blockKeysIn } from "../../src/app/committee/index.ts";
+import { verbModules } from "../../src/cli/verbs.ts";
+import { type Digest, defined } from "../../src/core/base/index.ts";
+import { signJointWord } from "../../src/core/mirror/joint-word.ts";
+import { numberProofBytes } from "../../src/core/secret/index.ts";
+import { loadKeyFile } from "../../src/io/files/index.ts";
+import type { Ran } from "../support/net.ts";
+import { until } from "../support/until.ts";
+import { endEpoch } from "../walk/members.ts";
+import { World } from "../walk/world.ts";
+import { simulated } from "./ground.ts";
+
+/** Runs a command that may fail, or that prints to standard error. */
+function run(world: World, ...args: readonly string[]): Promise<Ran> {
+  const to = ["--genesis", world.net.genesisFile, "--from", ...world.writers];
+  return world.ground.run([...args, ...to], { home: join(world.directory, "nobody") });
+}
+
+async function publish(
+  world: World,
+  [tree, text]: readonly [string, string],
+  embargoMs?: number,
+): Promise<Ran> {
+  const directory = await world.tree(new Map([["f", text]]));
+  const at = new Date(Date.now() + (embargoMs ?? 0)).toISOString();
+  const embargo = embargoMs === undefined ? [] : ["--embargo", at];
+  return run(world, "publish", directory, tree, "--key", world.net.publisherKey, ...embargo);
+}
+
+async function createKey(world: World): Promise<void> {
+  await world.type("key", "create", "k", ...world.signing());
+  await world.type("key", "sign", "k", "t/*", "--as", "signify", ...world.signing());
+}
+
+/** Asserts that `smalti check` fails with exactly these problems. Returns its output. */
+async function problems(world: World, ...expected: readonly RegExp[]): Promise<string> {
+  const { code, stdout } = await run(world, "check");
+  const found = stdout.split("\n").filter((line) => line.startsWith("problem: "));
+  assert.equal(found.length, expected.length, stdout);
+  for (const [i, pattern] of expected.entries()) assert.match(found[i] ?? "", pattern);
+  assert.equal(code === 0, expected.length === 0);
+  return stdout;
+}
+
+/** Runs the cure that a report names. */
+async function cure(world: World, report: string, what: "revoke" | "withdraw"): Promise<void> {
+  const [, command] = new RegExp(`smalti (\\w+ ${what} [0-9a-f]+) --key FILE`).exec(report) ?? [];
+  const key = what === "revoke" ? world.net.administratorKey : world.net.publisherKey;
+  await world.type(...defined(command, report).split(" "), "--key", key);
+}
+
+async function assertIdle(world: World): Promise<void> {
+  const logSize = async (): Promise<string | undefined> =>
+    (await (await fetch(`${world.writers[0]}/.smalti/checkpoint`)).text()).split("\n")[1];
+  await sleep(15_000);
+  const before = await logSize();
+  assert.ok(Number(before) > 0);
+  await sleep(30_000);
+  assert.equal(await logSize(), before, "an idle network orders nothing");
+}
+
+async function unsignableRelease(world: World): Promise<void> {
+  await createKey(world);
+  const { code, stderr } = await publish(world, ["t", "no newline"], 5000);
+  assert.equal(code, 0);
+  assert.match(stderr, /warning: this release will not appear at its time: f cannot be signed/);
+  await assertIdle(world);
+  const stuck = /stuck: the writers cannot sign its files: f cannot be signed/;
+  const report = await problems(world, stuck);
+  assert.match(await world.type("embargo", "ls"), stuck);
+  assert.match(await world.type("why", "t"), stuck);
+  const { publicKey } = await loadKeyFile(world.net.publisherKey, "publisher");
+  const grant = (trees: string): Promise<string> =>
+    world.type("publisher", "grant", publicKey, trees, "--key", world.net.administratorKey);
+  await grant("t/other");
+  await problems(world, /stuck: its publisher may no longer write t\/f/, stuck);
+  await grant("*");
+  await cure(world, report, "withdraw");
+  assert.doesNotMatch((await publish(world, ["t", "text\n"], 5000)).stderr, /warning/);
+  await until(async () => (await run(world, "cat", "t/f.sig")).code === 0, 30_000, "it appears");
+  await problems(world);
+}
+
+async function refounding(world: World): Promise<void> {
+  await createKey(world);
+  await publish(world, ["t", "1\n"]);
+  await publish(world, ["later", "1"], 3_600_000);
+  await sleep(2000);
+  for (const name of ["w1", "w2", "w3"]) {
+    await world.host(name).kill();
+    await rm(world.host(name).home, { recursive: true, force: true });
+  }
+  const requests: string[] = [];
+  for (const name of ["e", "f", "g"]) {
+    requests.push(await world.joiner(name));
+    await world.host(name).start();
+  }
+  const how = [...world.signing(), "--keep", "w0", "--out", join(world.directory, "refounding")];
+  const { stderr } = await run(world, "epoch", "refound", ...requests, ...how);
+  assert.match(stderr, /key k is lost with this refounding.*smalti publisher revoke/);
+  assert.match(stderr, /embargo \w+ of later cannot open after this refounding/);
+  Object.assign(world.model, { epoch: 1, writers: ["w0", "e", "f", "g"] });
+  await sleep(3000);
+  await endEpoch(world);
+  assert.match(await world.type("key", "ls"), /\bk .* lost .*smalti publisher revoke/s);
+  assert.match(await world.type("why", "t"), /key k is lost/);
+  assert.match(await world.type("why", "later"), /stuck: embargo \w+ of later cannot open/);
+  const waiting = publish(world, ["t", "2\n"]);
+  await sleep(12_000);
+  assert.match(await world.type("why", "t"), /stuck: key k is lost/);
+  const lost = [/key k is lost/, /later cannot open/, /update \w+ of t is stuck: key k is lost/];
+  const report = await problems(world, ...lost);
+  await cure(world, report, "revoke");
+  const published = await waiting;
+  assert.equal(published.code, 0);
+  assert.match(published.stderr, /waits: it is stuck: key k is lost.*smalti publisher revoke/);
+  await cure(world, report, "withdraw");
+  await createKey(world);
+  assert.equal((await publish(world, ["t", "3\n"])).code, 0);
+  await problems(world);
+}
+
+/** Submits a complaint of w0 that execution ignores. */
+async function complain(world: World): Promise<void> {
+  const { group } = world.net.trust.network;
+  const [key] = (await blockKeysIn(join(world.host("w0").home, "config", "keys"))).values();
+  const made = await keyChangeId(world);
+  const says = {
+    kind: "complains",
+    dealer: 2,
+    dealing: group,
+    value: new Uint8Array(32),
+    proof: new Uint8Array(numberProofBytes),
+  } as const;
+  const message = { key: "k", made, round: 0, epoch: 0, place: 1, says };
+  const body = Buffer.from(signJointWord(message, defined(key, "a block key").signer, group));
+  const headers = { "content-type": "application/octet-stream" };
+  const url = `${world.host("w0").url}/.smalti/v1/joint-keys`;
+  const response = await fetch(url, { method: "POST", headers, body });
+  assert.equal(response.status, 200, await response.text());
+}
+
+/** The id of the change that made the key: it is the one that made the first height. */
+async function keyChangeId(world: World): Promise<Digest> {
+  const response = await fetch(`${world.host("w0").url}/.smalti/v1/heights`);
+  const text = await response.text();
+  return defined(
+    [...text.matchAll(/"(?:by|id|update)":"([0-9a-f]{64})"/g)].at(-1)?.[1],
+    text,
+  ) as Digest;
+}
+
+async function complaint(world: World): Promise<void> {
+  await createKey(world);
+  await publish(world, ["later", "1"], 3_600_000);
+  await sleep(1000);
+  assert.doesNotMatch(await problems(world), /note:/);
+  await complain(world);
+  await sleep(2000);
+  await endEpoch(world);
+  const exposed = [/key k may be exposed/, /embargo \w+ of later may be exposed/];
+  const report = await problems(world, ...exposed);
+  for (const pattern of exposed) assert.match(await world.type("key", "ls"), pattern);
+  await cure(world, report, "revoke");
+  await cure(world, report, "withdraw");
+  await createKey(world);
+  await publish(world, ["later", "1"], 3_600_000);
+  await sleep(1000);
+  assert.doesNotMatch(await problems(world), /note:/);
+}
+
+const stories = { unsignableRelease, refounding, complaint };
+const name = process.argv[2] as keyof typeof stories;
+
+// Loading a module takes real time, in which the simulated one would go on.
+await Promise.all([...verbModules.map(({ load }) => load()), import("../../src/cli/failure.ts")]);
+const failure = await simulated.play(1, async () => {
+  const version = name === "complaint" ? { protocol: 1 } : {};
+  const world = await World.start({ seed: 1, consensus: "dag", ...version }, simulated);
+  return stories[name](world)
+    .catch((error: unknown) => (error instanceof Error ? error.stack : String(error)))
+    .finally(() => world.close());
+});
+if (failure !== undefined) process.stderr.write(`${failure}\n`);
+process.exit(failure === undefined ? 0 : 1);
