@@ -2,7 +2,7 @@ import { CodedError } from "../../core/base/index.ts";
 import { epochOf } from "../../core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../core/consensus/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
-import { Listener } from "../../core/replica/index.ts";
+import { type HeardMessages, Listener } from "../../core/replica/index.ts";
 import {
   EpochTrust,
   ForkError,
@@ -14,6 +14,7 @@ import {
 } from "../client/index.ts";
 import { stopWith } from "../http/index.ts";
 import { type BatchNews, BatchSource, nextAfter, type ReaderPlace } from "./batch-source.ts";
+import { ReaderSkips } from "./reader-skips.ts";
 import { listenerAtSnapshot } from "./snapshot-start.ts";
 
 /** A message whose place in the total order is verified. */
@@ -51,6 +52,7 @@ export class BroadcastReader {
   readonly #trust: EpochTrust;
   readonly #pool: ServerPool;
   readonly #source: BatchSource;
+  readonly #skips: ReaderSkips;
   readonly #from: number | Uint8Array | "now";
   #listener: Listener | undefined;
   #next: number;
@@ -62,6 +64,7 @@ export class BroadcastReader {
     this.#trust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
     this.#pool = new ServerPool({ servers, ...(onLie === undefined ? {} : { onLie }) });
     this.#source = new BatchSource(this.#pool, this.#trust);
+    this.#skips = new ReaderSkips(this.#pool, this.#trust);
     if (
       !(from instanceof Uint8Array) &&
       from !== "now" &&
@@ -99,13 +102,14 @@ export class BroadcastReader {
    * Yields messages in their order, old ones and then each new one, until `signal` aborts. After an error or a `break`,
    * another call goes on at the next message. Throws `NoHonestServerError` if no server gives an answer that verifies,
    * `CodedError` with HISTORY_GONE if the first message is no longer stored, `StaleError` with REFOUNDED and `ForkError`
-   * if the history that was read is void.
+   * if the history that was read is void, `CodedError` with EXECUTION_FAILED if this release cannot execute a batch.
    */
   async *messages(signal?: AbortSignal): AsyncGenerator<VerifiedMessage> {
     if (this.#isReading) throw new CodedError("BUSY", "this reader is being read already");
     this.#isReading = true;
     const stop = stopWith(signal);
     try {
+      await this.#skips.learn(stop.signal);
       this.#listener ??= await this.#begin(stop.signal);
       // The caller may have left the loop in the middle of a batch.
       if (this.#next < this.#listener.next) this.#listener.undo();
@@ -126,13 +130,15 @@ export class BroadcastReader {
   }
 
   async *#read(listener: Listener, signal: AbortSignal): AsyncGenerator<VerifiedMessage> {
-    for await (const batch of this.#batches(listener, signal))
-      yield* this.#messagesOf(listener, batch);
+    for await (const batch of this.#batches(listener, signal)) {
+      const first = listener.next;
+      yield* this.#messagesOf(await this.#skips.feed(listener, batch, signal), first);
+    }
   }
 
-  *#messagesOf(listener: Listener, batch: AcceptedBatch): Generator<VerifiedMessage> {
-    let index = listener.next;
-    for (const { segment, client } of listener.take(batch))
+  *#messagesOf(heard: readonly HeardMessages[], first: number): Generator<VerifiedMessage> {
+    let index = first;
+    for (const { segment, client } of heard)
       for (const view of messagesOf(segment)) {
         const isWanted = index++ >= this.#next;
         if (!isWanted) continue;
@@ -242,7 +248,8 @@ export class BroadcastReader {
     const listener = (await this.#atSnapshot(signal)) ?? start;
     for (;;) {
       const news = await this.#ask(listener, signal, false).news;
-      for (const batch of batchesIn(news)) if (!listener.isOver) listener.take(batch);
+      for (const batch of batchesIn(news))
+        if (!listener.isOver) await this.#skips.feed(listener, batch, signal);
       if (this.#isAtEnd(listener)) await this.#enterNext(listener, signal);
       else if (news.kind === "nothing") break;
     }

@@ -34,6 +34,7 @@ export { mirrorPages, traceOf } from "./mirror-pages.ts";
 export { outflow } from "./outflow.ts";
 export { heightAt, snapshotsTree } from "./pinned.ts";
 export { configureServer, withoutSchemas } from "./server.ts";
+export { skipRoute } from "./skip-route.ts";
 export type { PlanRow, SplitsReport } from "./split-report.ts";
 export type { TreeHost } from "./tree-host.ts";
 export { treeRoutes } from "./tree-routes.ts";

@@ -142,6 +142,7 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
   if (stage === undefined) throw new CodedError("INTERNAL", "the stage is chosen with the store");
   const { store } = opened;
   onStore(store);
+  if (before === undefined) await store.skips.restore();
   if (await rebuild(base, store, chosen)) return openStage(base, { before: store, onStore });
   checkRole({ ...about, state: store.state }, { isJoining });
   const { newest } = stage;

@@ -56,6 +56,7 @@ export class SharedEffects {
       case "certified":
         archive.keepCheckpoint(effect.due.size, effect.note);
         heads.certified({ due: effect.due, note: effect.note });
+        this.#here.skips.onCertified(effect.due.size);
         content.goOn();
         news.notify();
         // After all effects of this turn.
@@ -102,6 +103,7 @@ export class SharedEffects {
     const author = skip.author === undefined ? undefined : network.writers[skip.author]?.name;
     const facts = { commit: commit.index, author, unit, id, messageKind };
     metrics.skipped.inc();
+    this.#here.skips.onSkipped();
     if (cause === undefined)
       return log.warn(facts, "skipped what the certified log names as skipped");
     log.error(

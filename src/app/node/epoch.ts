@@ -73,12 +73,14 @@ export async function openEpoch(base: Base, around: Outside, of: Entering): Prom
   const sources = await sourcesOf(base, newest);
   const { fatal, moveOn } = of;
   const stored: Here = openHere(base, {
-    ...{ network, store, sources, fatal },
+    ...{ network, newest, store, sources, fatal },
     messages: recovery.state.messages,
     // Readers fetch content from one another. Writers need it first, before they can say `held`.
     isTogether: self === undefined && config.sync.from.length === 0,
     present: () => play.role,
   });
+  // While this host was down, the network may have skipped something that no longer throws in this release.
+  if (of.before === undefined) await stored.skips.learn();
   const basis: Basis = {
     ...{ ...base, ...stored, newest, sources, fatal, moveOn },
     ...{ keysDirectory, dataDirectory, genesisFile },
@@ -157,6 +159,7 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
   running.add(
     { start: (signal) => signal.addEventListener("abort", () => leave(of), { once: true }) },
     certificateCopier(of),
+    of.skips,
     ...of.services,
     { start: () => content.goOn() },
     ...[mirrors, snapshots, refounding, collector, upkeep, scrubber, new ShareKeeper(of), signer],

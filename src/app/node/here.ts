@@ -18,6 +18,7 @@ import { Content } from "../retention/index.ts";
 import { Archive, type HostStore, keepSplit } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import type { Base } from "./base.ts";
+import { SkipKeeper } from "./skip-keeper.ts";
 
 /** What a host stores, fetches and serves in one epoch, whatever its role is. */
 export interface Here {
@@ -35,6 +36,7 @@ export interface Here {
   readonly heads: Heads;
   readonly feed: MessageFeed;
   readonly follow: Follow;
+  readonly skips: SkipKeeper;
   /** Clients that wait for the place of their messages in the order. They keep waiting when the epoch changes. */
   readonly tickets: Tickets;
   readonly log: Log;
@@ -58,9 +60,11 @@ interface Present {
 }
 
 export function openHere(
-  { config, log, metrics, tickets, neighbours }: Base,
+  { config, log, metrics, tickets, neighbours, verifier }: Base,
   of: {
     readonly network: Network;
+    /** The same group in the newest epoch that this host knows. */
+    readonly newest: Network;
     readonly store: HostStore;
     /** Number of messages ordered so far. */
     readonly messages: number;
@@ -111,16 +115,30 @@ export function openHere(
   });
   const feed = new MessageFeed({ store, archive, news, next: of.messages });
   const follow = new Follow({ network, batches, heads, news });
-  const end = async (error: unknown): Promise<void> => {
-    // A damaged state says nothing about log and guard, and those decide whether this host may sign.
-    if (error instanceof StorageError && error.code !== "STORAGE_STATE_CORRUPT")
-      await store.markFailed(error.message);
-    fatal(error);
-  };
+  const end: Here["end"] = (error) => endHost(error, of);
+  const trust = { network: of.newest, verifier };
+  const skips = new SkipKeeper({
+    known: store.skips,
+    archive,
+    sources: of.sources,
+    trust,
+    onError: end,
+  });
   return {
+    skips,
     ...{ network, store, archive, news, fetcher, errands, content, files, heads, feed, follow },
     ...{ intake, tickets, log, metrics, isTrusted, end },
   };
+}
+
+async function endHost(
+  error: unknown,
+  { store, fatal }: { readonly store: HostStore; readonly fatal: (error: unknown) => void },
+): Promise<void> {
+  // A damaged state says nothing about log and guard, and those decide whether this host may sign.
+  if (error instanceof StorageError && error.code !== "STORAGE_STATE_CORRUPT")
+    await store.markFailed(error.message);
+  fatal(error);
 }
 
 const upstreamOf = ({ upstream }: Present): readonly string[] =>
@@ -131,6 +149,7 @@ export function viewOf({ store, fetcher }: Pick<Here, "store" | "fetcher">): Mir
   return {
     get: (key) => store.state.get(key),
     changes: (digest) => fetcher.lists.get(digest),
+    knownSkips: (commit) => store.skips.at(commit),
   };
 }
 

@@ -30,6 +30,7 @@ import {
   messageRoutes,
   mirrorPages,
   signAnswer,
+  skipRoute,
   treeRoutes,
 } from "../gateway/index.ts";
 import {
@@ -85,6 +86,7 @@ export async function openGateway(
   const server = configureServer(proxies);
   hostRoutes(server, now);
   logRoutes(server, now);
+  skipRoute(server, now);
   blobRoutes(server, now);
   messageRoutes(server, now);
   eventsRoute(server, now);

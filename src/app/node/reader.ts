@@ -354,6 +354,7 @@ export class Reader implements ReaderRole, Service {
 
   /** Processes an answer. Resolves once its records are durable and its effects performed. */
   async #take(source: string, { range, note }: News): Promise<Result<void>> {
+    await this.#here.skips.beforeNews();
     if (this.#asker.signal.aborted) return ok(undefined);
     const taken = new Promise<Result<void>>((done) => this.#taking.set(source, done));
     this.#loop.push({ type: "news", source, range, note: note ?? undefined });

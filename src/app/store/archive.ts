@@ -29,11 +29,13 @@ import {
   type OutcomeRecord,
   placeIn,
   policyDigest,
+  type SkipLeaf,
   stateDigest,
   stateKeys,
 } from "../../core/mirror/index.ts";
 import { nodesOnTheWay, type PathProof, type Refounding } from "../../core/proof/index.ts";
 import type { StateStore } from "../../io/ports/index.ts";
+import { skipIn } from "./known-skips.ts";
 import { stateIn } from "./stored-state.ts";
 
 /** A certified checkpoint of this host's own log. */
@@ -160,6 +162,20 @@ export class Archive {
 
   proofOfMisdeed(id: Digest): Uint8Array | undefined {
     return this.#state.get(stateKeys.evidence(id));
+  }
+
+  /** Returns the skips with leaf indexes from `from` up to but excluding `to`, each after its index. */
+  skips({
+    from,
+    to,
+    limit,
+  }: Readonly<Record<"from" | "to" | "limit", number>>): (readonly [number, SkipLeaf])[] {
+    if (from >= to) return [];
+    const range = { start: stateKeys.skip(from), end: stateKeys.skip(to), limit };
+    return Array.from(this.#state.range(range), ([key, value]) => [
+      Number.parseInt(key.slice(2), 16),
+      skipIn(value),
+    ]);
   }
 
   leaf(index: number): Uint8Array | undefined {

@@ -126,7 +126,11 @@ async function execute(
   const executor = new Executor(
     defined(stateIn(store.state), "it has just been written"),
     mirrorConfigOf(network, verifier),
-    { get: (key) => state.get(key), changes: (digest) => lists.get(digest) },
+    {
+      get: (key) => state.get(key),
+      changes: (digest) => lists.get(digest),
+      knownSkips: (commit) => store.skips.at(commit),
+    },
   );
   const perform = async (effects: readonly ExecutorEffect[]): Promise<void> => {
     const writes = effects.flatMap((one) => (one.type === "state" ? [one.writes] : []));

@@ -35,6 +35,7 @@ import type { EpochTrail } from "./epoch-trail.ts";
 import { fractionWrites } from "./fraction-writes.ts";
 import { readJoin, writeJoin } from "./join-file.ts";
 import { logKeys } from "./keys.ts";
+import { KnownSkips } from "./known-skips.ts";
 import { LogIndex } from "./log-index.ts";
 import { PastBatches } from "./past-batches.ts";
 import { isBefore, positionBytes, positionOf } from "./positions.ts";
@@ -65,6 +66,7 @@ export class HostStore {
   readonly snapshots: SnapshotFiles;
   readonly trail: EpochTrail;
   readonly copies: CertificateCopies;
+  readonly skips: KnownSkips;
   readonly #log: RecordLog;
   #recoveredUntil = 0;
   #ended: EndedState | undefined;
@@ -103,6 +105,7 @@ export class HostStore {
     this.snapshots = new SnapshotFiles(parts.files, parts.directory);
     this.trail = parts.trail;
     this.copies = new CertificateCopies(parts.state, parts.files, parts.directory);
+    this.skips = new KnownSkips(parts.state, parts.files, parts.directory);
     this.batches = new BatchArchive(parts.state, parts.log, this.past);
     this.#index = new LogIndex(parts.state);
     this.#guardFile = parts.guardFile;

@@ -13,6 +13,7 @@ export { hopsIn, keepHop } from "./epoch-end.ts";
 export { trailName } from "./epoch-trail.ts";
 export { HostStore, type Question } from "./host-store.ts";
 export { keepSplit, splitsIn } from "./kept-splits.ts";
+export type { KnownSkips } from "./known-skips.ts";
 export { diskWith, type HostStoreParts, openHostStore, reopenHostStore } from "./open-store.ts";
 export { rebuildState } from "./rebuild.ts";
 export { rewind } from "./rewind.ts";

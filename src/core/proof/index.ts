@@ -25,6 +25,7 @@ export {
   verifyLastCheckpoint,
   withRefoundingSignatures,
 } from "./refounding.ts";
+export { type ProvenSkip, skipsPerPage, verifySkips } from "./skip-proof.ts";
 export { encodeOffer, verifyOffer } from "./snapshot-offer.ts";
 export {
   entryIn,

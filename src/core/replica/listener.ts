@@ -1,5 +1,6 @@
 import {
   assert,
+  CodedError,
   type Digest,
   defined,
   fail,
@@ -34,6 +35,7 @@ import {
   type OrderedBatch,
   type OrderedMessage,
   readChange,
+  type SkipLeaf,
   type SnapshotEntry,
   stateKeys,
   storedNumbers,
@@ -184,13 +186,24 @@ export class Listener {
     return this.#state.membership.next !== undefined;
   }
 
-  /** Takes the next batch, which must be certified. Returns its messages in their order, without repeated ones. */
-  take(batch: AcceptedBatch): readonly HeardMessages[] {
+  /**
+   * Takes the next batch, which must be certified. Returns its messages in their order, without repeated ones. `skips`
+   * are the certified ones of this batch. Throws EXECUTION_FAILED, without taking the batch, if anything else throws: a
+   * listener compares no roots, so it would not notice that the hosts did not skip that.
+   */
+  take(batch: AcceptedBatch, skips: readonly SkipLeaf[] = []): readonly HeardMessages[] {
     assert(batch.index === this.last.index + 1, "a listener leaves out no batch");
     assert(!this.isOver, "what follows the end of an epoch is void");
     this.#merge();
     const ordered = orderedBatch(batch);
-    const { state, writes, appends } = this.#execute(ordered);
+    const { state, writes, appends, events } = this.#execute(ordered, skips);
+    for (const event of events)
+      if (event.type === "skipped" && event.cause !== undefined)
+        throw new CodedError(
+          "EXECUTION_FAILED",
+          `cannot execute commit ${batch.index}, and no server proves that the network skipped it; upgrade smalti`,
+          { cause: event.cause.error },
+        );
     this.#state = listenerState(state);
     this.#writes = writes;
     const heard: HeardMessages[] = batch.payloads.flatMap(({ segments }) =>
@@ -210,8 +223,12 @@ export class Listener {
     return heard;
   }
 
-  #execute(batch: OrderedBatch): Executed {
-    const view = { get: (key: string) => this.#entries.get(key), changes: () => undefined };
+  #execute(batch: OrderedBatch, skips: readonly SkipLeaf[]): Executed {
+    const view = {
+      get: (key: string) => this.#entries.get(key),
+      changes: () => undefined,
+      knownSkips: () => skips,
+    };
     const steps = executing(this.#state, batch, { view, config: this.#config });
     for (;;) {
       const step = steps.next();
