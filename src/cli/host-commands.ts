@@ -8,6 +8,7 @@ import { limits } from "../core/base/index.ts";
 import { loadKeyFile } from "../io/files/index.ts";
 import { optimiseLaterIn } from "./cold-code.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "./context.ts";
+import { surviveHangup } from "./hangup.ts";
 import { steerHeapGrowth } from "./heap-growth.ts";
 import { initCommands } from "./init-commands.ts";
 import { keysCommands } from "./keys-commands.ts";
@@ -114,9 +115,7 @@ function liarOf(text: string): [string, Lie] {
 function startCommand(program: Command): void {
   withHome(program.command("start").description("run the host of this home until SIGTERM")).action(
     async (options: CommonOptions) => {
-      // Log rotation and closing terminals send SIGHUP. Writing to a terminal that was closed fails.
-      process.on("SIGHUP", () => undefined);
-      process.stderr.on("error", () => undefined);
+      surviveHangup();
       // Loaded only here: without the service, the other verbs start in half the time.
       const { outside, SplitReachedError, startNodeWithin } = await import("../app/node/index.ts");
       const stop = new Promise<undefined>((done) => {
