@@ -64,7 +64,7 @@ test("new tokens do not keep a listing going forever", async () => {
   );
 });
 
-test("the listing that confirms a missing object ends too", async (t) => {
+test("the listing that confirms a missing object ends too", { timeout: 30_000 }, async (t) => {
   const endpoint = await serveFor(t, ({ url = "" }, response) => {
     if (url.includes("list-type")) response.end(xmlOf([[], "t"]));
     else response.writeHead(404).end("<Error><Code>NoSuchKey</Code></Error>");

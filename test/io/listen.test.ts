@@ -13,6 +13,7 @@ test("a server listens and closes although the interfaces cannot be listed", asy
   });
   syncBuiltinESMExports();
   const server = Fastify({ forceCloseConnections: true });
+  t.after(() => void server.server.close());
   server.get("/", () => "ok");
   // The socket stays on loopback, and only claims the address for which Fastify lists the interfaces.
   const address = server.server.address.bind(server.server);

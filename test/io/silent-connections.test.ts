@@ -97,12 +97,12 @@ test("an idle link stays, and one that dies silently is dialled again", async (t
   await both("up");
   for (let round = 0; round < 10; round++) {
     t.mock.timers.tick(5000);
+    assert.deepEqual(dialler.history, ["up"]);
     // Only the dialler sends frames. Once its frame has arrived, so has its heartbeat.
     dialler.links.send({ peer: Author(1), session: 1 }, Buffer.from("x"));
     await once(acceptor.events, "frame");
     await setImmediate();
   }
-  assert.deepEqual(dialler.history, ["up"]);
   assert.deepEqual(acceptor.history, ["up", ...Array(10).fill("frame x")]);
 
   proxy.forget();
@@ -111,7 +111,9 @@ test("an idle link stays, and one that dies silently is dialled again", async (t
   await both("up");
 });
 
-test("a release without heartbeats gets a probe instead of an empty frame", async (t) => {
+test("a release without heartbeats gets a probe instead of an empty frame", {
+  timeout: 30_000,
+}, async (t) => {
   t.mock.timers.enable({ apis: ["setInterval"] });
   const acceptor = await openEnd(t, 1);
   const released = connectTls({

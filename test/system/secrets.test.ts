@@ -96,6 +96,7 @@ describe("private keys stay private", () => {
     await host.start(["env", "NODE_OPTIONS=--inspect-port=127.0.0.1:0"]);
     process.kill(host.pid, "SIGUSR1");
     process.kill(host.pid, "SIGHUP");
+    await host.status();
     await net.must("log", "append", "still here");
     assert.equal(await host.end(), 0);
     assert.doesNotMatch(host.log, /Debugger/);

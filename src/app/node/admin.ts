@@ -5,7 +5,7 @@ import Fastify, { type FastifyInstance, type FastifyReply } from "fastify";
 import { fail, fromBase64, isDigest, limits, type Result } from "../../core/base/index.ts";
 import { leaseOf } from "../../core/crypto/index.ts";
 import { opinions } from "../../core/opinion/index.ts";
-import type { BlobStore, BlobsReport } from "../../io/ports/index.ts";
+import type { BlobsReport } from "../../io/ports/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
 import { listenOn, withoutSchemas } from "../gateway/index.ts";
 import type { Base } from "./base.ts";
@@ -64,16 +64,19 @@ export async function openAdmin(
   server.post("/gc", (request) =>
     now().collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
   );
-  blobRoutes(server, () => now().store.blobs);
+  blobRoutes(server, () => now().store);
   decisionRoutes(server, now);
   return { server, port: await listenOn(server, { host: address, port }) };
 }
 
 /** Takes the operator's decisions on a refounding or a split. */
 function decisionRoutes(server: FastifyInstance, now: () => Epoch): void {
-  server.post("/epoch/resume", async (_, reply) =>
-    tell(reply, await now().served.refounding.resume()),
-  );
+  server.post("/epoch/resume", async (_, reply) => {
+    const { served, store } = now();
+    const resumed = await served.refounding.resume();
+    await store.state.flushed();
+    return tell(reply, resumed);
+  });
   server.post("/split/propose", async (request, reply) => {
     const { with: name } = (request.body ?? {}) as { with?: unknown };
     if (name !== undefined && typeof name !== "string")
@@ -90,11 +93,12 @@ function decisionRoutes(server: FastifyInstance, now: () => Epoch): void {
 }
 
 /** Shows where the host's content is, and moves it to the disk or to the bucket. */
-function blobRoutes(server: FastifyInstance, now: () => BlobStore): void {
-  server.get("/blobs", (_, reply) => reply.send(now().cold?.report() ?? onDisk));
-  server.post("/blobs", (request, reply) => {
+function blobRoutes(server: FastifyInstance, now: () => Epoch["store"]): void {
+  server.get("/blobs", (_, reply) => reply.send(now().blobs.cold?.report() ?? onDisk));
+  server.post("/blobs", async (request, reply) => {
     const { in: target } = (request.body ?? {}) as { in?: unknown };
-    const { cold } = now();
+    const { blobs, state } = now();
+    const { cold } = blobs;
     if (target !== "disk" && target !== "s3")
       return tell(reply, fail("BAD_REQUEST", "expected in: disk or s3"));
     if (cold === undefined && target === "disk") return reply.send(onDisk);
@@ -104,6 +108,7 @@ function blobRoutes(server: FastifyInstance, now: () => BlobStore): void {
         fail("NO_BUCKET", "this host has no bucket; name one in [blobs] s3 and restart the host"),
       );
     cold.target = target;
+    await state.flushed();
     return reply.send(cold.report());
   });
 }
