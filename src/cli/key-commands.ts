@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
-import { certifiedPolicy, type EpochTrust } from "../app/client/index.ts";
+import { certifiedPolicy, type EpochTrust, shareRecipients } from "../app/client/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
 import { CodedError, limits, type PublicKey, toHex } from "../core/base/index.ts";
 import {
@@ -50,7 +50,12 @@ export function keyCommands(program: Command): void {
     key
       .command("create <name>")
       .description("have the writers make a key; no machine ever has all of it"),
-  ).action(create);
+  )
+    .option(
+      "--allow-absent",
+      "do not wait for writers that are down; if another writer cheats one of them, the key can be lost",
+    )
+    .action(create);
   withSigners(
     key
       .command("import <name> <file>")
@@ -100,10 +105,14 @@ async function checkNewName(name: string, options: CommonOptions): Promise<void>
     throw new ConfigError("USAGE", `there is a key ${name} already; see: smalti key ls`);
 }
 
-async function create(name: string, options: DeciderOptions): Promise<void> {
+async function create(
+  name: string,
+  options: DeciderOptions & { readonly allowAbsent?: true },
+): Promise<void> {
   await checkNewName(name, options);
+  const absent = options.allowAbsent === true ? ({ allowsAbsent: true } as const) : {};
   // Others must sign it first. They can do so much later.
-  if (await isDecided({ kind: "joint-key", name }, { ...options, output: "table" }))
+  if (await isDecided({ kind: "joint-key", name, ...absent }, { ...options, output: "table" }))
     await made(name, options);
 }
 
@@ -121,10 +130,11 @@ async function bring(name: string, file: string, options: DeciderOptions): Promi
   const other = policy?.publishers.find((one) => one.key === toHex(owned.publicKey));
   if (other !== undefined)
     throw new ConfigError("USAGE", `this key has rights already, as ${other.name}`);
-  const { configuration } = trust.network;
+  const recipients = await shareRecipients(trust, serversOf(options, trust), "dkg");
+  const to = trust.network.configuration;
   const brought = {
     createdS: owned.createdS ?? Math.floor(Date.now() / 1000),
-    dealt: dealOwnedKey(name, owned.seed, { to: configuration, random: randomBytes }),
+    dealt: dealOwnedKey(name, owned.seed, { to, recipients, random: randomBytes }),
     ...(owned.number === undefined ? {} : { number: owned.number }),
   };
   const how = { ...options, output: "table" } as const;
@@ -171,7 +181,7 @@ async function sayMissing(
   const { waitsFor = [] } = (await rowsOf(options, trust)).find((row) => row.name === name) ?? {};
   if (waitsFor.length > 0)
     note(
-      `waiting for ${waitsFor.join(", ")} to compare the shares; without them, the key is made ten minutes after a quorum has, also if you end this command`,
+      `waiting for ${waitsFor.join(", ")} to confirm their shares; start or replace them. The writers go on if you end this command; see smalti key ls`,
     );
   return waitsFor;
 }

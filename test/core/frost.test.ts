@@ -10,7 +10,6 @@ import {
   writeElement,
 } from "../../src/core/crypto/index.ts";
 import {
-  complain,
   type DealtNumber,
   dealNumber,
   type Holders,
@@ -26,6 +25,7 @@ import {
   Signature,
   shareAt,
 } from "../../src/core/secret/index.ts";
+import { revealSharedSecret as complain, encryptShares } from "../../src/core/secret/numbers.ts";
 import { newKey } from "../../src/io/files/index.ts";
 
 const hex = (text: string): Uint8Array => Buffer.from(text, "hex");
@@ -222,7 +222,8 @@ describe("a dealt number", () => {
     const slope = scalars.divide(scalars.subtract(0n, number), 2n);
     const first = [concatBytes([scalars.write(slope), new Uint8Array(32)])];
     const random = (count: number): Uint8Array => first.shift() ?? randomBytes(count);
-    const flat = dealNumber(number, { holders: pair.holders, about: pair.about, random });
+    const options = { holders: pair.holders, about: pair.about, random };
+    const flat = encryptShares(number, [5n, 6n, 7n], options);
     assert.ok(isNumberDealt(flat, pair.holders, pair.about), "nobody else sees it");
     assert.notEqual(pair.open(flat, 1), undefined);
     assert.equal(pair.open(flat, 2), undefined);

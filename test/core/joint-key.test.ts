@@ -93,7 +93,7 @@ describe("a joint key", () => {
         const world = new JointWorld(4, seed);
         const liar = defined(world.writers[seed % 4], "writer");
         liar.lie = lying(twist, world);
-        world.change({ kind: "joint-key", name: "archive" });
+        world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
         world.talk();
         const key = keyOf(world);
         assert.ok(world.sign("archive", "one"), "the first epoch");
@@ -111,7 +111,7 @@ describe("a joint key", () => {
       const world = new JointWorld(4, 7);
       const liar = defined(world.writers[0], "writer");
       liar.lie = lying(jointLies[name], world);
-      world.change({ kind: "joint-key", name: "archive" });
+      world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
       world.talk();
       // Whoever answers last does not take part.
       for (let i = 0; i < 4; i++) world.sign("archive", `${i}`);

@@ -80,7 +80,7 @@ interface Host {
  */
 export class JointHosts {
   readonly #data = new Data();
-  readonly world = new JointWorld(4, 1, this.#data);
+  readonly world = new JointWorld(4, 1, { data: this.#data });
   readonly blobs = new Blobs(this.world.lists);
   readonly complaints: string[] = [];
   /** Time that each writer needs to read a list of changes, milliseconds. */
@@ -118,7 +118,7 @@ export class JointHosts {
         void this.complaints.push(`${why}: ${JSON.stringify(about)}`);
       const parts = {
         ...{ network: world.network, newest: world.network, role, writer: role, keysDirectory },
-        nodeKey: { publicKey: writer.node.publicKey },
+        nodeKey: writer.node,
         store: { state: host.data, blobs },
         archive: new Archive(host.data as never),
         fetcher: { lists: this.#slowly(new ChangeLists(blobs), i) },

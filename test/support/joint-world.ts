@@ -1,10 +1,16 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { Author, type Digest, defined, Prng, type PublicKey } from "../../src/core/base/index.ts";
+import {
+  Author,
+  type Digest,
+  defined,
+  hasRule,
+  Prng,
+  type PublicKey,
+  protocolVersions,
+} from "../../src/core/base/index.ts";
 import {
   type CommitteeChange,
-  configurationDigest,
-  epochOf,
   type Member,
   type Network,
   networkOf,
@@ -13,36 +19,34 @@ import {
 import { Ed25519Verifier, sha256 } from "../../src/core/crypto/index.ts";
 import { dag } from "../../src/core/dag/index.ts";
 import {
+  announceShareKeys,
   type Change,
   changesDigest,
   decodeState,
+  decryptShare,
   EncodedChanges,
   encodeChanges,
   encodeHeld,
   encodeState,
   encodeTimeUp,
+  holderAmong,
   JointHolder,
-  type JointSaying,
+  type KeyShare,
   type MirrorEvent,
   type MirrorState,
   messageKinds,
   type OrderedMessage,
   readJointWord,
+  type SignedJointWord,
   type SignedUpdate,
+  sharingId,
+  sharingsOf,
   signaturesFor,
   signChange,
-  signersOf,
   signUpdate,
   type Want,
 } from "../../src/core/mirror/index.ts";
-import { aboutDealing, jointWordId, signJointWord } from "../../src/core/mirror/joint-word.ts";
 import { initialState, mirrorConfigOf } from "../../src/core/replica/index.ts";
-import {
-  type DealtNumber,
-  dealNumber,
-  numberProofBytes,
-  randomNumber,
-} from "../../src/core/secret/index.ts";
 import { type LoadedKey, newKey } from "../../src/io/files/index.ts";
 import { executeWhole } from "./execute.ts";
 
@@ -51,72 +55,7 @@ type Key = Pick<LoadedKey, "publicKey" | "signer" | "seed">;
 export const verifier = new Ed25519Verifier();
 export const startMs: number = Date.UTC(2027, 0, 5);
 
-/** Ways to lie about a joint key, one for each step. The liar signs what it says. */
-export const jointLies = {
-  "says nothing": () => undefined,
-  "deals a wrong share": (says) =>
-    says.kind === "deals"
-      ? {
-          ...says,
-          shares: says.shares.map((one, i) =>
-            i === 0 ? { ...one, masked: randomBytes(32) } : one,
-          ),
-        }
-      : says,
-  "deals what it does not know": (says) =>
-    says.kind === "deals" ? { ...says, proof: randomBytes(says.proof.length) } : says,
-  "deals one coefficient more": (says) =>
-    says.kind === "deals"
-      ? { ...says, coefficients: [...says.coefficients, ...says.coefficients.slice(0, 1)] }
-      : says,
-  "deals another share than its own": (says, { dealt }) =>
-    says.kind === "deals" ? { ...says, ...dealt(randomNumber(randomBytes)) } : says,
-  "complains of the honest": (says) =>
-    says.kind === "agrees"
-      ? {
-          kind: "complains",
-          dealer: says.dealers[0] ?? 1,
-          dealing: dealings.get(says.dealers[0] ?? 1) ?? ("0".repeat(64) as Digest),
-          value: randomBytes(32),
-          proof: new Uint8Array(numberProofBytes),
-        }
-      : says,
-  "asks, and never signs": (says) => (says.kind === "signs" ? undefined : says),
-  "gives a wrong part": (says) =>
-    says.kind === "signs" ? { ...says, parts: says.parts.map(() => randomBytes(32)) } : says,
-  "gives zero": (says) =>
-    says.kind === "signs" ? { ...says, parts: says.parts.map(() => new Uint8Array(32)) } : says,
-  "commits to nothing": (says) =>
-    says.kind === "asks"
-      ? { ...says, commitments: says.commitments.map(() => Buffer.alloc(64, 1)) }
-      : says,
-} as const satisfies Record<string, Twist>;
-/** The newest dealings, by their dealers. A liar accuses them. */
-const dealings = new Map<number, Digest>();
-type Twist = (
-  says: JointSaying,
-  of: { readonly dealt: (number: bigint) => DealtNumber },
-) => JointSaying | undefined;
-
-/** Has a writer say what a lie makes of its words. */
-export function lying(twist: Twist, world: JointWorld): Lie {
-  return (wire, _, writer) => {
-    const read = readJointWord(wire);
-    assert.ok(read.ok);
-    const { signature: __, ...word } = read.value;
-    const { configuration, group } = world.network;
-    const dealt = (number: bigint): DealtNumber => {
-      const about = aboutDealing(word, configurationDigest(configuration));
-      return dealNumber(number, { holders: signersOf(configuration), about, random: randomBytes });
-    };
-    const says = twist(word.says, { dealt });
-    if (says === undefined) return undefined;
-    if (says === word.says) return wire;
-    const inEpoch = epochOf(world.network, word.epoch)?.configuration ?? configuration;
-    const key = writer.keys.get(defined(inEpoch.members[word.place - 1], "member").blockKey);
-    return signJointWord({ ...word, says }, defined(key, "key").signer, group);
-  };
-}
+export { jointLies, lying } from "./joint-lies.ts";
 
 /** Orders the time alone. */
 export const timeUp: OrderedMessage = {
@@ -132,6 +71,7 @@ export type Lie = (word: Uint8Array, what: string, writer: Writer) => Uint8Array
 export class Writer {
   readonly node: Key = newKey();
   readonly keys = new Map<PublicKey, Key>();
+  readonly savedShares = new Map<Digest, KeyShare>();
   readonly name: string;
   holder: JointHolder;
   lie: Lie = (word) => word;
@@ -145,8 +85,13 @@ export class Writer {
   readonly #group: () => Digest;
 
   #newHolder(): JointHolder {
-    const keyWith = (key: PublicKey): Key | undefined => this.keys.get(key);
-    return new JointHolder({ group: this.#group(), random: randomBytes, keyWith });
+    return new JointHolder({
+      group: this.#group(),
+      random: randomBytes,
+      nodeKey: this.node.signer,
+      keyWith: (key) => this.keys.get(key),
+      savedShare: (sharing) => this.savedShares.get(sharing),
+    });
   }
 
   /** Loses what it has in memory. */
@@ -174,6 +119,12 @@ export class Writer {
   }
 }
 
+interface WorldOptions {
+  readonly protocol?: number;
+  readonly data?: Map<string, Uint8Array>;
+  readonly silent?: readonly number[];
+}
+
 /** The state machine of a network, and what its writers say about joint keys. */
 export class JointWorld {
   readonly administrator: Key = newKey();
@@ -188,8 +139,12 @@ export class JointWorld {
   network: Network;
   state: MirrorState;
   nowMs = 0;
+  /** Every message about a key that was ordered, oldest first. A liar may reuse parts of them. */
+  readonly history: SignedJointWord[] = [];
 
-  constructor(n: number, seed = 1, data = new Map<string, Uint8Array>()) {
+  /** Writers in `silent` announce no share keys. */
+  constructor(n: number, seed = 1, options: WorldOptions = {}) {
+    const { protocol = protocolVersions.newest, data = new Map(), silent = [] } = options;
     this.random = new Prng(seed);
     this.data = data;
     let found: Network | undefined;
@@ -204,6 +159,7 @@ export class JointWorld {
         administrators: [this.administrator.publicKey],
         publishers: [{ key: this.publisher.publicKey, name: "p", trees: ["*"] }],
         jointKeys: true,
+        protocol,
       },
       [dag],
     );
@@ -213,6 +169,20 @@ export class JointWorld {
     this.writers = writers;
     for (const writer of writers) writer.restart();
     this.state = initialState(this.network);
+    this.announce(writers.filter((_, i) => !silent.includes(i)));
+  }
+
+  /** Orders the share keys of these writers, if the protocol version has any. */
+  announce(writers: readonly Writer[]): void {
+    const { group, configuration } = this.network;
+    const messages = configuration.members.flatMap(({ blockKey }, i) => {
+      const key = writers.find(({ keys }) => keys.has(blockKey))?.keys.get(blockKey);
+      if (key === undefined || !hasRule("shareKeys", this.state)) return [];
+      return [
+        { author: Author(i), kind: messageKinds.shareKeys, bytes: announceShareKeys(key, group) },
+      ];
+    });
+    if (messages.length > 0) this.order(...messages);
   }
 
   get(key: string): Uint8Array | undefined {
@@ -244,6 +214,10 @@ export class JointWorld {
       if (value === undefined) this.data.delete(key);
       else this.data.set(key, value);
     this.events.push(...done.events);
+    for (const { kind, bytes } of messages) {
+      const word = kind === messageKinds.joint ? readJointWord(bytes) : undefined;
+      if (word?.ok) this.history.push(word.value);
+    }
     return done.events;
   }
 
@@ -267,15 +241,13 @@ export class JointWorld {
       const view = { state: this.state, get: (key: string) => this.data.get(key), configuration };
       const said = this.writers.flatMap((writer, i) =>
         [...writer.holder.look(view, wants)].flatMap(([what, word]) => {
-          const read = readJointWord(word);
-          if (read.ok && read.value.says.kind === "deals")
-            dealings.set(read.value.place, jointWordId(read.value));
           const bytes = writer.lie(word, what, writer);
           const author = Author(Math.min(i, configuration.members.length - 1));
           return bytes === undefined ? [] : [{ author, kind: messageKinds.joint, bytes }];
         }),
       );
-      if (said.length === 0 && !this.writers.some(({ holder }) => holder.isWaiting)) return;
+      if (said.length === 0 && !this.writers.some(({ holder }) => holder.finishesAtMs < Infinity))
+        return;
       const before = this.#words;
       // Some words come later.
       this.order(...this.random.shuffled(said).filter(() => this.random.below(4) > 0), timeUp);
@@ -289,6 +261,29 @@ export class JointWorld {
   get #words(): string {
     const { jointKeys, signings } = this.state;
     return [...jointKeys.values(), ...signings.values()].map(({ words }) => words).join(" ");
+  }
+
+  /** A writer's shares in the current sharing of a key and in its fallback. */
+  sharesOf(writer: Writer, name: string): readonly bigint[] {
+    return this.#sharesOf(writer, name).map(([, { share }]) => share);
+  }
+
+  #sharesOf({ keys }: Writer, name: string): readonly (readonly [Digest, KeyShare])[] {
+    const { current, fallback } = sharingsOf(name, { get: (key) => this.get(key) });
+    return [current ?? [], fallback ?? []].flat().flatMap((sharing) => {
+      const holder = holderAmong(sharing.holders.keys, { keyWith: (key) => keys.get(key) });
+      const share = holder && decryptShare(sharing, holder);
+      return share === undefined ? [] : [[sharingId(sharing), share] as const];
+    });
+  }
+
+  /** Has a writer save its shares, erase all block keys but the present one, and restart. */
+  eraseOldKeys(writer: Writer): void {
+    for (const name of this.state.jointKeys.keys())
+      for (const [id, share] of this.#sharesOf(writer, name)) writer.savedShares.set(id, share);
+    const present = this.network.writers.map(({ blockKey }) => blockKey);
+    for (const key of writer.keys.keys()) if (!present.includes(key)) writer.keys.delete(key);
+    writer.restart();
   }
 
   signatures(want: Want): readonly Uint8Array[] | undefined {
@@ -310,7 +305,7 @@ export class JointWorld {
   }
 
   /** Begins the next epoch with these writers, who have new block keys. Others go on saying what is due. */
-  follow(writers: readonly Writer[]): void {
+  follow(writers: readonly Writer[], announcing = writers): void {
     this.writers = [...new Set([...writers, ...this.writers])];
     const members = writers.map(({ member }) => member);
     const n = members.length;
@@ -327,6 +322,7 @@ export class JointWorld {
     });
     assert.ok(next.ok);
     this.network = next.value;
+    this.announce(announcing);
   }
 
   update(tree: string, changes: readonly Change[]): SignedUpdate {

@@ -25,6 +25,7 @@ export function lonelyMirror(group: Digest, heldQuorum: number): MirrorConfig {
       threshold: 1,
       lengthMs: 0,
     },
+    configurationOf: () => undefined,
     configurationDigest: undefined,
     algorithms: [],
     startMs: 0,

@@ -36,6 +36,7 @@ import { type LocalLeaf, scanDirectory } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
 import { type Published, publishChanges } from "./publish.ts";
+import { shareRecipients } from "./share-keys.ts";
 import type { PublishProgress } from "./upload.ts";
 
 /** Sealed content is a tree of files of this length, so that its only trait is its size. */
@@ -176,9 +177,10 @@ export async function publishEmbargoed(of: Sealing): Promise<Embargoed> {
   const local = await scanDirectory(of.directory);
   const changes = [...local].map(([path, { leaf }]) => ({ path, leaf, expect: "absent" }) as const);
   for (let tries = 1; ; tries++) {
+    const recipients = await shareRecipients(trust, of.writers, "embargo");
     const { group, configuration } = trust.network;
     const whose = { group, publisher: signer.publicKey, tree: sealedTree };
-    const terms = embargo.terms({ ...whose, untilMs, configuration }, [
+    const terms = embargo.terms({ ...whose, untilMs, configuration, recipients }, [
       release.update.wire,
       removal.update.wire,
     ]);

@@ -67,6 +67,7 @@ export {
 export { ScanCache } from "./scan-cache.ts";
 export { askSigned } from "./served-receipt.ts";
 export { type Lie, NoHonestServerError, ServerPool, wrong } from "./server-pool.ts";
+export { shareRecipients } from "./share-keys.ts";
 export { fetchSkips } from "./skips.ts";
 export { twoAtOnce } from "./two-at-once.ts";
 export type { PublishProgress } from "./upload.ts";

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { limits } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
-import { readNote, type Verifier } from "../../core/crypto/index.ts";
+import type { Verifier } from "../../core/crypto/index.ts";
 import {
   encodeErased,
   encodeFreshKeys,
@@ -19,10 +19,10 @@ import type { WriterRole } from "../loop/index.ts";
 import { every, RecentActions, type Service } from "../pace/index.ts";
 import type { Heads, Neighbours } from "../replication/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { eraseOldKeys, freshKeys } from "./epoch-keys.ts";
+import { freshKeys } from "./epoch-keys.ts";
 import { storeHops } from "./hops.ts";
+import { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
 import { OrderClock } from "./order-clock.ts";
-import { heldKeys } from "./share-keeper.ts";
 
 /** Interval at which a writer orders `timeUp` after the time limit, until the epoch ends, milliseconds. */
 const timeUpEveryMs = 2000;
@@ -95,7 +95,7 @@ export class EpochEnd implements Service {
       void this.#guarded("announce keys for the next epoch", () => this.#announce());
       void this.#guarded("end the epoch", () => this.#endInTime(endingMs));
     }
-    if (this.#isBegun && !this.#isErasing) {
+    if (hasCertified(this.#parts.network, this.#parts.heads) && !this.#isErasing) {
       this.#isErasing = true;
       void this.#guarded("erase the keys of the last epoch", () => this.#erase());
     }
@@ -154,23 +154,13 @@ export class EpochEnd implements Service {
     return sleep(ms, undefined, { signal: this.#stop.signal, ref: false }).catch(() => undefined);
   }
 
-  /** Whether a checkpoint of this epoch is certified. The committee before it is then no longer needed. */
-  get #isBegun(): boolean {
-    const { network, heads } = this.#parts;
-    const note = network.epoch === 0 ? undefined : heads.newest?.note;
-    const read = note === undefined ? undefined : readNote(note);
-    return read?.ok === true && read.value.checkpoint.epoch === network.epoch;
-  }
-
   async #erase(): Promise<void> {
     const { network, nodeKey, log } = this.#parts;
     const { epoch } = network;
-    const kept = heldKeys({ ...this.#parts, role: this.#writer });
-    const of = { network, nodeKey: nodeKey.publicKey, kept };
-    const erased = await eraseOldKeys(this.#directory, of);
+    const { erased, isKeeping } = await eraseUnneededKeys({ ...this.#parts, role: this.#writer });
     if (erased > 0) log.info({ epoch, files: erased }, "erased the keys of earlier epochs");
-    // The others still get shares in the keys of embargoes. That is ordered, and this host looks again.
-    if (kept.size > 0) {
+    // Shares are still being reshared. That is ordered, and this host looks again.
+    if (isKeeping) {
       this.#isErasing = false;
       return;
     }

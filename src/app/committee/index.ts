@@ -4,7 +4,6 @@ export { EpochEnd } from "./epoch-end.ts";
 export {
   blockKeysIn,
   checkRoleKeys,
-  eraseOldKeys,
   hasEntered,
   hasMovedOn,
   keysNamedBy,
@@ -16,12 +15,14 @@ export {
 export { epochRoutes } from "./epoch-routes.ts";
 export { SplitReachedError, storeHops } from "./hops.ts";
 export { Joining } from "./joining.ts";
+export { eraseUnneededKeys } from "./key-erasure.ts";
 export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
 export { OncePerCommit } from "./once-per-commit.ts";
 export { OrderClock } from "./order-clock.ts";
 export { RefoundingDesk, whyContested } from "./refounding-desk.ts";
+export { savedShares } from "./saved-shares.ts";
 export { ShareDesk, shareRoutes } from "./share-desk.ts";
-export { heldKeys, ShareKeeper } from "./share-keeper.ts";
+export { ShareKeeper } from "./share-keeper.ts";
 export { SnapshotDesk } from "./snapshot-desk.ts";
 export { restoreConsents } from "./split-consents.ts";
 export { SplitDesk } from "./split-desk.ts";

@@ -1,10 +1,11 @@
 import type { FastifyInstance } from "fastify";
-import { type Digest, fail, limits, ok, type Result } from "../../core/base/index.ts";
+import { type Digest, fail, limits, ok, type Result, toBase64 } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import {
   decodeSeal,
   type Embargo,
+  encodeShareKeys,
   type MirrorState,
   mayWrite,
   messageKinds,
@@ -89,6 +90,12 @@ export class ShareDesk {
     });
   }
 
+  /** The protocol version, and the writers' signed announcements of their share keys, base64. */
+  shareKeys(): { readonly protocol: number; readonly keys: readonly string[] } {
+    const { protocol, shareKeys } = this.#of.role.state;
+    return { protocol, keys: [...shareKeys.values()].map((one) => toBase64(encodeShareKeys(one))) };
+  }
+
   /** Has a word ordered. Faults: those of the word; NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY. */
   take(wire: Uint8Array): Result<{ readonly ok: true }> {
     const { network, verifier, role, store } = this.#of;
@@ -119,6 +126,9 @@ export class ShareDesk {
 export function shareRoutes(server: FastifyInstance, now: () => ShareDesk): void {
   server.get("/.smalti/v1/embargoes", (_, reply) =>
     reply.header("cache-control", "no-store").send({ embargoes: now().rows() }),
+  );
+  server.get("/.smalti/v1/share-keys", (_, reply) =>
+    reply.header("cache-control", "no-store").send(now().shareKeys()),
   );
   const small = { bodyLimit: limits.messageBytesMax };
   server.post("/.smalti/v1/shares", small, (request, reply) =>

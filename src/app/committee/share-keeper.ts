@@ -1,15 +1,18 @@
 import { randomBytes } from "node:crypto";
-import type { Digest, PublicKey } from "../../core/base/index.ts";
-import type { Network } from "../../core/committee/index.ts";
+import { type Digest, hasRule } from "../../core/base/index.ts";
+import { lineageOf, type Network } from "../../core/committee/index.ts";
 import {
-  decodeCustody,
+  announceShareKeys,
   decodeSeal,
   type Embargo,
   encodeTimeUp,
+  hasShare,
   type MirrorState,
   mayWrite,
   messageKinds,
-  type Seal,
+  RegistryWait,
+  recipientsIn,
+  resharedIn,
   signDealt,
   signShown,
   stateKeys,
@@ -19,9 +22,10 @@ import type { StateStore } from "../../io/ports/index.ts";
 import { askFields } from "../http/index.ts";
 import type { Role } from "../loop/index.ts";
 import { RecentActions, type Service } from "../pace/index.ts";
-import type { Signal } from "../replication/index.ts";
+import type { Heads, Signal } from "../replication/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { blockKeyAmong, eraseOldKeys } from "./epoch-keys.ts";
+import { blockKeyAmong } from "./epoch-keys.ts";
+import { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
 import { OncePerCommit } from "./once-per-commit.ts";
 import { OrderClock } from "./order-clock.ts";
 import { isReleaseReady, isSameForReleases } from "./release-retry.ts";
@@ -38,6 +42,7 @@ interface KeeperParts {
   readonly role: Role;
   readonly store: { readonly state: StateStore };
   readonly news: Signal;
+  readonly heads: Pick<Heads, "newest">;
   readonly nodeKey: LoadedKey;
   readonly keysDirectory: string;
   readonly log: Log;
@@ -56,8 +61,7 @@ export class ShareKeeper implements Service {
   #retriedIn: MirrorState | undefined;
   /** Whether the last look found a word that is not ordered yet. */
   #hasToSay = false;
-  /** Whether keys of an earlier epoch were kept for a share. */
-  #hasOldKeys = false;
+  readonly #registry = new RegistryWait();
 
   constructor(of: KeeperParts) {
     this.#of = of;
@@ -71,12 +75,14 @@ export class ShareKeeper implements Service {
   async #run(signal: AbortSignal): Promise<void> {
     const { news, role } = this.#of;
     while (!signal.aborted && !news.isClosed) {
-      const { embargoes } = role.state;
+      const { embargoes, jointKeys, shareKeys } = role.state;
       await this.#look(signal);
       const isNews = (): boolean => {
         // The clock must see when the order goes on.
         this.#clock.read(role.state.tsMs);
-        return role.state.embargoes !== embargoes;
+        const { state } = role;
+        const areKeysSame = state.jointKeys === jointKeys && state.shareKeys === shareKeys;
+        return !areKeysSame || state.embargoes !== embargoes;
       };
       await news.until(isNews, { ms: this.#pauseMs(), signal });
     }
@@ -96,7 +102,7 @@ export class ShareKeeper implements Service {
   }
 
   async #look(signal: AbortSignal): Promise<void> {
-    const { network, newest, role, keysDirectory, nodeKey, log } = this.#of;
+    const { network, newest, role, log } = this.#of;
     // What an earlier epoch left open was settled in a later one.
     if (network !== newest) return;
     this.#hasToSay = false;
@@ -109,36 +115,74 @@ export class ShareKeeper implements Service {
         ),
       );
     }
-    const hasOldKeys = heldKeys(this.#of).size > 0;
-    if (this.#hasOldKeys && !hasOldKeys)
-      await eraseOldKeys(keysDirectory, { network, nodeKey: nodeKey.publicKey }).catch(
-        (error: unknown) => log.error({ reason: String(error) }, "cannot erase old keys"),
-      );
-    this.#hasOldKeys = hasOldKeys;
+    await this.#announceKeys().catch((error: unknown) =>
+      log.error({ reason: String(error) }, "cannot announce the share keys"),
+    );
+    await this.#eraseIfDue().catch((error: unknown) =>
+      log.error({ reason: String(error) }, "cannot erase old keys"),
+    );
+  }
+
+  /** Announces the keys to which this writer's shares are encrypted, once for each block key. */
+  async #announceKeys(): Promise<void> {
+    const { network, role, nodeKey, keysDirectory } = this.#of;
+    const blockKey = network.writers.find((one) => one.nodeKey === nodeKey.publicKey)?.blockKey;
+    if (blockKey === undefined || !hasRule("shareKeys", role.state)) return;
+    if (role.state.shareKeys.has(blockKey)) return;
+    this.#hasToSay = true;
+    if (this.#said.begin("announce") !== "new") return;
+    const key = await blockKeyAmong(keysDirectory, [blockKey]);
+    if (key !== undefined)
+      this.#submit("announce", messageKinds.shareKeys, announceShareKeys(key, network.group));
+  }
+
+  /** Erases old keys and saved shares that a resharing no longer needs, also after this host has left the committee. */
+  async #eraseIfDue(): Promise<void> {
+    const { network, nodeKey, store } = this.#of;
+    const isMember = ({ writers }: Network): boolean =>
+      writers.some((one) => one.nodeKey === nodeKey.publicKey);
+    // The previous committee is needed until this one has certified a checkpoint.
+    if (isMember(network) && !hasCertified(network, this.#of.heads)) return;
+    if (!lineageOf(network).some(isMember)) return;
+    // What allows the erasure must survive a crash.
+    await store.state.flushed();
+    await eraseUnneededKeys(this.#of);
   }
 
   async #lookAt([id, embargo]: readonly [Digest, Embargo], signal: AbortSignal): Promise<void> {
-    const { network, keysDirectory } = this.#of;
+    const { network, keysDirectory, store } = this.#of;
     const { phase, epoch, about } = embargo;
     if (phase !== "sealed" && phase !== "due") return;
-    const seal = sealOf(this.#of, id);
+    const stored = store.state.get(stateKeys.seal(id));
+    const seal = stored && decodeSeal(stored);
     const key = seal && (await blockKeyAmong(keysDirectory, seal.holders.keys));
     if (seal === undefined || key === undefined) return;
     const number = 1 + seal.holders.keys.indexOf(key.publicKey);
     const share = seal.shares[number - 1];
     // Execution ignores a convicted shareholder, however often it submits.
-    if (share === undefined || seal.liars.has(number)) return;
-    const own = { group: network.group, about, epoch, number, share };
+    if (share === undefined || seal.liars.has(number) || !hasShare(seal, number)) return;
+    const hasShareKey = seal.recipients !== undefined;
+    const own = { group: network.group, about, epoch, number, share, hasShareKey };
     if (phase === "due" && !seal.shown.has(number))
       await this.#say(`show ${id} ${epoch}`, () => signShown(own, key, randomBytes), signal);
-    const isDealt = seal.to === network.epoch && seal.dealt.has(number);
-    const to = network.configuration;
-    if (epoch < network.epoch && !isDealt)
-      await this.#say(
-        `deal ${id} ${network.epoch}`,
-        () => signDealt(own, key, { to, random: randomBytes }),
-        signal,
-      );
+    const successors = this.#successors(embargo);
+    if (!successors || resharedIn(seal, network.epoch, successors.recipients).has(number)) return;
+    const name = `deal ${id} ${network.epoch} ${successors.recipients}`;
+    await this.#say(name, () => signDealt(own, key, successors), signal);
+  }
+
+  /** To whom shares are reshared; `undefined` if the present writers have them, or must announce keys first. */
+  #successors({ epoch }: Embargo): Parameters<typeof signDealt>[2] | undefined {
+    const { state } = this.#of.role;
+    const { configuration } = this.#of.network;
+    if (epoch === configuration.epoch) return undefined;
+    if (!hasRule("shareKeys", state)) return { to: configuration, random: randomBytes };
+    const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "embargo");
+    const isWaiting = this.#registry.isWaiting({ state, configuration }, performance.now());
+    this.#hasToSay ||= isWaiting;
+    return recipients && !isWaiting
+      ? { to: configuration, recipients, random: randomBytes }
+      : undefined;
   }
 
   /**
@@ -185,41 +229,4 @@ export class ShareKeeper implements Service {
       network.writers.map(({ http }) => askFields(`${http}/.smalti/v1/shares`, how)),
     );
   }
-}
-
-interface Knows extends Pick<KeeperParts, "network" | "store"> {
-  readonly role: Pick<Role, "state">;
-}
-
-function sealOf({ store }: Pick<Knows, "store">, id: Digest): Seal | undefined {
-  const stored = store.state.get(stateKeys.seal(id));
-  return stored && decodeSeal(stored);
-}
-
-/** How long keys of earlier epochs are kept for shares that nobody took over, milliseconds. */
-const keptMs = 3_600_000;
-
-/** Keys of earlier epochs with which shares are sealed that the present writers do not have yet. */
-export function heldKeys({ network, role, store }: Knows): ReadonlySet<PublicKey> {
-  const { embargoes, tsMs } = role.state;
-  const isLate = tsMs > network.startMs + keptMs;
-  const joint = jointHolders({ network, role, store }, isLate);
-  if (isLate) return new Set(joint);
-  const held = [...embargoes].filter(
-    ([, { epoch, phase }]) => epoch < network.epoch && (phase === "sealed" || phase === "due"),
-  );
-  return new Set([...joint, ...held.flatMap(([id]) => sealOf({ store }, id)?.holders.keys ?? [])]);
-}
-
-/**
- * Holders of joint keys in earlier epochs. Without their shares a key would be lost, so they keep them until the present
- * writers have it, and for a while until all of these have compared theirs.
- */
-function jointHolders({ network, role, store }: Knows, isLate: boolean): readonly PublicKey[] {
-  return [...role.state.jointKeys].flatMap(([name, { epoch }]) => {
-    const isThere = epoch === network.epoch;
-    if (isThere && isLate) return [];
-    const stored = store.state.get((isThere ? stateKeys.jointBefore : stateKeys.jointNow)(name));
-    return stored === undefined ? [] : decodeCustody(stored).holders.keys;
-  });
 }

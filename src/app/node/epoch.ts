@@ -10,10 +10,9 @@ import {
 import {
   ChangeDesk,
   ClockWatch,
-  eraseOldKeys,
+  eraseUnneededKeys,
   hasEntered,
   hasMovedOn,
-  heldKeys,
   RefoundingDesk,
   ShareDesk,
   ShareKeeper,
@@ -87,10 +86,7 @@ export async function openEpoch(base: Base, around: Outside, of: Entering): Prom
   };
   // This host has left the committee, or is not in it yet. Its earlier signing keys would only serve an attacker.
   if (stage.self === undefined && config.role === "writer" && network === newest)
-    await eraseOldKeys(keysDirectory, {
-      ...{ network, nodeKey: nodeKey.publicKey },
-      kept: heldKeys({ network, store, role: recovery }),
-    });
+    await eraseUnneededKeys({ network, nodeKey, keysDirectory, store, role: recovery });
   const play: Play =
     self === undefined
       ? playReader(basis, { recovery, until, contested, broadcast: around.broadcast })

@@ -8,15 +8,15 @@ import {
   type Result,
   toBase64,
 } from "../../core/base/index.ts";
-import type { Network } from "../../core/committee/index.ts";
+import { type EpochConfiguration, epochOf, type Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import {
   decodeLeaf,
-  handoverTo,
   messageKinds,
   readJointWord,
-  stateKeys,
-  strangeness,
+  senderFault,
+  sessionsOf,
+  sharingsOf,
 } from "../../core/mirror/index.ts";
 import type { StateStore } from "../../io/ports/index.ts";
 import { OncePerCommit } from "../committee/index.ts";
@@ -25,8 +25,8 @@ import type { Role } from "../loop/index.ts";
 import { RecentActions } from "../pace/index.ts";
 import type { Archive } from "../store/index.ts";
 
-/** A word is not submitted again within this time, milliseconds. Each key has room for `orderedMax`. */
-const [againMs, orderedMax] = [5000, 4 * limits.committeeWritersMax];
+/** A word is not submitted again within this time, milliseconds. Each sender has room for `orderedMax` for each key. */
+const [againMs, orderedMax] = [5000, 16];
 
 interface DeskParts {
   readonly network: Network;
@@ -61,6 +61,8 @@ export interface JointKeyRow {
   readonly requestedMs?: number | undefined;
   /** Whether an ordered complaint may have revealed shares. */
   readonly exposure: string;
+  /** Once the present writers have it: those that have not confirmed their shares, if there are any. */
+  readonly unconfirmed?: readonly string[];
 }
 
 /** Lists the joint keys, and takes what writers of an earlier epoch say about their shares. */
@@ -88,7 +90,9 @@ export class JointKeyDesk {
         ...(certificate === undefined ? {} : { certificate: toBase64(certificate) }),
         ...(number === undefined ? {} : { number: toBase64(number) }),
         open: [...signings.values()].filter(({ key, isDone }) => key === name && !isDone).length,
-        ...(publicKey !== undefined && epoch === present ? {} : { waitsFor: this.#missing(name) }),
+        ...(publicKey !== undefined && epoch === present
+          ? this.#unconfirmed(name)
+          : { waitsFor: this.#missing(name) }),
       }),
     );
   }
@@ -105,13 +109,26 @@ export class JointKeyDesk {
     return undefined;
   }
 
-  /** Writers that have not compared their shares yet, or not dealt any while there are too few. */
+  #get(key: string): Uint8Array | undefined {
+    return this.#of.store.state.get(key);
+  }
+
+  /** Writers that have not announced share keys, not dealt while dealings are missing, or not confirmed their shares. */
   #missing(name: string): readonly string[] {
-    const { network, store } = this.#of;
-    const next = handoverTo(store.state.get(stateKeys.jointNext(name)), network.epoch);
-    const said = next.enoughMs > 0 ? next.agreed : next.dealings;
-    const { members } = network.configuration;
-    return members.filter((_, i) => !said.has(i + 1)).map((member) => member.name);
+    const { configuration } = this.#of.network;
+    const { state } = this.#of.role;
+    const view = { state, configuration, get: (key: string) => this.#get(key) };
+    const [session] = sessionsOf(name, sharingsOf(name, view), view);
+    const done = session && (session.enoughMs > 0 ? session.agreed : session.dealings);
+    return configuration.members.flatMap((member, i) =>
+      (done?.has(i + 1) ?? state.shareKeys.has(member.blockKey)) ? [] : [member.name],
+    );
+  }
+
+  #unconfirmed(name: string): Pick<JointKeyRow, "unconfirmed"> {
+    const { current } = sharingsOf(name, { get: (key) => this.#get(key) });
+    const silent = this.#of.network.writers.filter((_, i) => current?.agreed.has(i + 1) === false);
+    return silent.length === 0 ? {} : { unconfirmed: silent.map((writer) => writer.name) };
   }
 
   /** Has a word ordered. Faults: those of the word; NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY. */
@@ -121,17 +138,22 @@ export class JointKeyDesk {
     if (!word.ok) return word;
     const get = (key: string): Uint8Array | undefined => store.state.get(key);
     const { configuration, group } = network;
-    const why = strangeness(word.value, { configuration, verifier, group, state: role.state, get });
-    if (why !== undefined) return fail(why, "nobody who has a share in this key says this now");
-    const { key, place, round, says } = word.value;
-    const name = `${round} ${place} ${says.kind}`;
-    const begun = this.#ordered.begin(name, key);
+    const configurationOf = (epoch: number): EpochConfiguration | undefined =>
+      epochOf(network, epoch)?.configuration;
+    const context = { configuration, configurationOf, verifier, group, state: role.state, get };
+    const why = senderFault(word.value, context);
+    if (why !== undefined)
+      return fail(why, "the message is not from a shareholder of this key, or its round is over");
+    const { key, epoch, place, round, says } = word.value;
+    // Each sender has its own capacity.
+    const [name, sender] = [`${round} ${says.kind}`, `${key} ${epoch} ${place}`];
+    const begun = this.#ordered.begin(name, sender);
     if (begun === "full")
       return fail("BUSY", "too many messages are pending for this key; retry in a few seconds");
     if (role.whyNot !== undefined) return { ok: false, error: role.whyNot };
     const submit = (): boolean => role.order(messageKinds.joint, wire).ok;
     if (begun === "new")
-      this.#submissions.submit(`${key} ${name}`, role.state.commit.index, submit);
+      this.#submissions.submit(`${sender} ${name}`, role.state.commit.index, submit);
     return ok({ ok: true });
   }
 }

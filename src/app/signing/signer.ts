@@ -10,13 +10,14 @@ import {
   type Want,
   waitedMs,
 } from "../../core/mirror/index.ts";
-import { blockKeysIn, OrderClock } from "../committee/index.ts";
+import { blockKeysIn, OncePerCommit, OrderClock, savedShares } from "../committee/index.ts";
 import { askFields } from "../http/index.ts";
 import { Limiter, RecentActions, type Service } from "../pace/index.ts";
 import { ContentHashes } from "./content-hashes.ts";
 import { certificateMessage } from "./openpgp.ts";
 import { Publisher } from "./publisher.ts";
 import { Renewals } from "./renewals.ts";
+import { ResendSchedule } from "./resend-schedule.ts";
 import { SignedLog } from "./signed-log.ts";
 import { SignedUpdates } from "./signed-updates.ts";
 import { GoneError, type NamedKey, type SignerParts, type Signing } from "./signing.ts";
@@ -25,8 +26,6 @@ import { GoneError, type NamedKey, type SignerParts, type Signing } from "./sign
 const [againMs, longestMs] = [2000, 60_000];
 /** Time until it looks again while others may still finish, milliseconds. */
 const soonMs = 30;
-/** Words that are remembered for that long. */
-const saidMax = 4096;
 /** Requests for signatures that one update makes at a time. */
 const requestsAtOnce = 4;
 
@@ -45,7 +44,9 @@ interface Wish {
 export class JointSigner implements Service, Signing {
   readonly #of: SignerParts;
   readonly #clock: OrderClock;
-  readonly #said = new RecentActions(againMs, saidMax);
+  readonly #said = new RecentActions(againMs, 1);
+  readonly #submissions = new OncePerCommit();
+  readonly #resends = new ResendSchedule();
   readonly #wishes = new Set<Wish>();
   /** Whether something is wanted since the last look, or somebody gave up. */
   #hasNewWish = false;
@@ -91,7 +92,7 @@ export class JointSigner implements Service, Signing {
     // What an earlier epoch left open is settled in a later one.
     if (network !== newest) return;
     while (!signal.aborted && !news.isClosed) {
-      const { jointKeys, signings, pending } = role.state;
+      const { jointKeys, signings, pending, shareKeys } = role.state;
       let pauseMs = longestMs;
       if (jointKeys.size > 0)
         pauseMs = await this.#look(signal).catch((error: unknown) => {
@@ -102,7 +103,7 @@ export class JointSigner implements Service, Signing {
         const { state } = role;
         this.#clock.read(state.tsMs);
         const isSame = state.jointKeys === jointKeys && state.signings === signings;
-        if (this.#hasNewWish) return true;
+        if (this.#hasNewWish || state.shareKeys !== shareKeys) return true;
         return !isSame || (jointKeys.size > 0 && state.pending !== pending);
       };
       await news.until(isNews, { ms: pauseMs, signal });
@@ -125,11 +126,11 @@ export class JointSigner implements Service, Signing {
       wants,
       performance.now(),
     );
-    for (const [what, word] of words)
-      if (this.#said.begin(what) === "new") await this.#say(word, signal);
-    const waits = this.#holder.isWaiting || this.#untilTimeMs() <= 0;
+    for (const [name, body] of this.#resends.due(words, performance.now()))
+      await this.#send(name, body, signal);
+    const waits = this.#untilTimeMs() <= 0;
     if (waits && this.#said.begin("time") === "new")
-      role.order(messageKinds.timeUp, encodeTimeUp(epoch));
+      this.#submit("time", messageKinds.timeUp, encodeTimeUp(epoch));
     if (this.#holder.isPatient) return soonMs;
     const pauseMs = words.size > 0 || waits || this.#wishes.size > 0 ? againMs / 2 : longestMs;
     return Math.min(pauseMs, Math.max(soonMs, this.#untilTimeMs()));
@@ -144,16 +145,29 @@ export class JointSigner implements Service, Signing {
   }
 
   async #newHolder(): Promise<JointHolder> {
-    const { network, keysDirectory } = this.#of;
+    const { network, keysDirectory, nodeKey } = this.#of;
+    // In this order: a share is saved before its block key is erased.
     const keys = await blockKeysIn(keysDirectory);
-    const keyWith = (key: PublicKey) => keys.get(key);
-    return new JointHolder({ group: network.group, random: randomBytes, keyWith });
+    const saved = await savedShares(keysDirectory);
+    return new JointHolder({
+      group: network.group,
+      random: randomBytes,
+      nodeKey: nodeKey.signer,
+      keyWith: (key) => keys.get(key),
+      savedShare: (sharing) => saved.get(sharing),
+    });
   }
 
-  /** Has a word ordered, by this writer or by others. */
-  async #say(body: Uint8Array, signal: AbortSignal): Promise<void> {
-    const { network, role } = this.#of;
-    if (role.order(messageKinds.joint, body).ok) return;
+  /** Returns false if this host cannot submit messages. */
+  #submit(name: string, kind: number, body: Uint8Array): boolean {
+    const { role } = this.#of;
+    return this.#submissions.submit(name, role.state.commit.index, () => role.order(kind, body).ok);
+  }
+
+  /** Submits a message to consensus. If this host cannot, forwards it to the writers. */
+  async #send(name: string, body: Uint8Array, signal: AbortSignal): Promise<void> {
+    const { network } = this.#of;
+    if (this.#submit(name, messageKinds.joint, body)) return;
     const headers = { "content-type": "application/octet-stream" };
     const how = { method: "POST", headers, body, patienceMs: againMs, signal } as const;
     await Promise.allSettled(
@@ -161,13 +175,13 @@ export class JointSigner implements Service, Signing {
     );
   }
 
-  /** Time until an update has waited for signatures for as long as it should, milliseconds. */
+  /** Time until a DKG session, or an update that waits for signatures, needs a batch, milliseconds. */
   #untilTimeMs(): number {
     const { pending } = this.#of.role.state;
     const ends = [...pending.values()].flatMap(({ unsignedMs = 0 }) =>
       unsignedMs > waitedMs ? [unsignedMs] : [],
     );
-    return Math.min(...ends) - this.nowMs;
+    return Math.min(...ends, this.#holder?.finishesAtMs ?? Infinity) - this.nowMs;
   }
 
   // ── what is signed ──

@@ -1,5 +1,6 @@
 import { CodedError, type PublicKey } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
+import type { Signer } from "../../core/crypto/index.ts";
 import type { Want } from "../../core/mirror/index.ts";
 import type { BlobStore, StateStore } from "../../io/ports/index.ts";
 import type { Role, WriterRole } from "../loop/index.ts";
@@ -18,7 +19,7 @@ export interface NamedKey {
 /** What signing needs of its host. */
 export interface SignerParts {
   readonly network: Network;
-  readonly nodeKey: { readonly publicKey: PublicKey };
+  readonly nodeKey: { readonly publicKey: PublicKey; readonly signer: Signer };
   /** The same group in the newest epoch that this host knows. */
   readonly newest: Network;
   readonly role: Role;

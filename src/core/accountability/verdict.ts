@@ -5,6 +5,7 @@ import {
   equalBytes,
   fail,
   hasDatedRule,
+  hasRule,
   limits,
   ok,
   type PublicKey,
@@ -25,11 +26,13 @@ import {
 } from "../committee/index.ts";
 import { areSignedTwins, sha256, signingBytes, verifyCosignature } from "../crypto/index.ts";
 import {
+  isDkgMessage,
   isJointWordSigned,
   isWordSigned,
   isWordTrue,
   liarAbout,
   type SignedJointWord,
+  signingKeysOf,
 } from "../mirror/index.ts";
 import { provenEntry } from "../proof/index.ts";
 import type { Court } from "./court.ts";
@@ -268,12 +271,15 @@ function falsePossession(
   });
 }
 
+const laterProtocol = "the message is of a later protocol version";
+
 function falseShare({ word }: Of<"false-share">, court: Trial): Result<Found> {
   const { newest, verifier, ordered } = court;
   const { epoch, number, says } = word;
   // The word may be of an earlier epoch than its evidence.
   const network = epochOf(newest, epoch);
   if (!knowsEmbargoes(newest, ordered)) return notProven("nothing had an embargo then");
+  if (word.keys !== undefined && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
   const writer = network?.writers[number - 1];
   const to = says.kind === "dealt" ? epochOf(newest, says.epoch) : network;
   if (network === undefined || writer === undefined || to === undefined)
@@ -295,13 +301,13 @@ function falseShare({ word }: Of<"false-share">, court: Trial): Result<Found> {
 function falsePart({ word, about }: Of<"false-part">, court: Trial): Result<Found> {
   const { newest, verifier, ordered } = court;
   if (!knowsJointKeys(newest, ordered)) return notProven("there were no joint keys then");
+  if (isDkgMessage(word) && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
   const speaker = ({ epoch, place }: SignedJointWord): Network["writers"][number] | undefined =>
     epochOf(newest, epoch)?.writers[place - 1];
   const isSigned = (one: SignedJointWord): boolean => {
-    const by = speaker(one)?.blockKey;
-    const group = epochOf(newest, one.epoch)?.group;
-    if (by === undefined || group === undefined) return false;
-    return isJointWordSigned(one, { by, verifier, group });
+    const writer = epochOf(newest, one.epoch)?.configuration.members[one.place - 1];
+    const keys = writer === undefined ? [] : signingKeysOf(one, writer);
+    return keys.some((by) => isJointWordSigned(one, { by, verifier, group: newest.group }));
   };
   const configurationOf = (digest: Digest): EpochConfiguration | undefined =>
     lineageOf(newest).find(({ configuration }) => configurationDigest(configuration) === digest)

@@ -89,6 +89,8 @@ export type CommitteeChange =
       readonly name: string;
       /** The encoded dealing of an existing key, and when that was created, POSIX seconds. */
       readonly brought?: BroughtKey | undefined;
+      /** Creates the key once a quorum has confirmed its shares, without waiting for all. From protocol version 2 on. */
+      readonly allowsAbsent?: true;
     }
   /** The next epoch executes by another protocol version. */
   | Upgrade
@@ -152,7 +154,7 @@ export function changeValue(change: CommitteeChange): Value {
     case "joint-key": {
       const { name, brought } = change;
       const of = brought && [brought.createdS, brought.dealt, brought.number ?? null];
-      return [11, name, of ?? null];
+      return [11, name, of ?? null, ...(change.allowsAbsent ? [true] : [])];
     }
     case "upgrade":
       return [12, ...upgradeFields(change)];
@@ -250,10 +252,12 @@ const changeShapes: readonly Shape<CommitteeChange>[] = [
     lengthMs: natural(limits.epochLengthMsMax)(fields(2)(value, what)[1], `${what}.lengthMs`),
   }),
   (value, what) => {
-    const [, name, brought] = fields(3)(value, what);
+    const [, name, brought, allowsAbsent] = fields(3, 1)(value, what);
+    require(allowsAbsent === undefined || allowsAbsent === true, `${what}.allowsAbsent is true`);
     const from = optional(broughtShape)(brought, `${what}.brought`) ?? undefined;
     const named = text(limits.treeNameBytesMax)(name, `${what}.name`);
-    return { kind: "joint-key", name: named, ...(from === undefined ? {} : { brought: from }) };
+    const key = { kind: "joint-key", name: named, ...(allowsAbsent && { allowsAbsent }) } as const;
+    return from === undefined ? key : { ...key, brought: from };
   },
   upgradeShape,
 ];
@@ -318,7 +322,7 @@ function textOf(change: CommitteeChange): string {
         : `${change.name} (${shortKeys(change.publishers)}) may write ${change.trees.join(", ")}${conditions(change)}`;
     case "joint-key":
       return change.brought === undefined
-        ? `the writers make a key together: ${change.name}`
+        ? `the writers make a key together: ${change.name}${change.allowsAbsent ? ", without absent writers" : ""}`
         : `the writers get the key of ${change.name} from its owner`;
     case "upgrade":
       return `upgrade to protocol version ${change.version}, which needs smalti ${change.release} or later`;

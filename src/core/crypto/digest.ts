@@ -98,7 +98,10 @@ export type Kind =
   | "joint-key"
   | "signing"
   | "protocol-support"
-  | "share-keys";
+  | "share-keys"
+  | "dkg-context"
+  | "dkg-transcript"
+  | "sharing";
 
 const prefixes = new Map<Kind, Uint8Array>();
 

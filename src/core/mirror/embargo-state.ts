@@ -15,8 +15,9 @@ import {
   text,
   type Value,
 } from "../codec/index.ts";
-import type { Holders, SealedShare } from "../secret/index.ts";
+import { type Holders, noRecipient, type SealedShare } from "../secret/index.ts";
 import { shareShape, shareValue } from "./embargo-terms.ts";
+import { recipientsShape } from "./share-keys-codec.ts";
 
 /** States of an embargo, by number. The order never changes. */
 const phases = ["sealed", "due", "open", "void", "over"] as const;
@@ -73,7 +74,10 @@ export interface Seal {
   readonly body: Uint8Array;
   /** The publishers who signed the embargo. They also sign for what it releases. */
   readonly approvedBy: readonly PublicKey[];
+  /** The holders, by their block keys. */
   readonly holders: Holders;
+  /** The keys to which `shares` are encrypted; `undefined` for the block keys. */
+  readonly recipients?: readonly PublicKey[] | undefined;
   readonly shares: readonly SealedShare[];
   /** Numbers of holders who signed a false proof. Their words are ignored. */
   readonly liars: ReadonlySet<number>;
@@ -82,13 +86,23 @@ export interface Seal {
   /** Shares for the writers of the epoch `to`, by the numbers of the present holders. */
   readonly to: number;
   readonly dealt: ReadonlyMap<number, readonly SealedShare[]>;
+  /** The keys to which the shares in `dealt` are encrypted; `undefined` for the block keys. */
+  readonly nextRecipients?: readonly PublicKey[] | undefined;
   /** The key, once it is open. */
   readonly key: Uint8Array | undefined;
+}
+
+/** Whether a holder can decrypt its share: it had announced its share keys in time. */
+export function hasShare({ recipients }: Seal, number: number): boolean {
+  return recipients?.[number - 1] !== noRecipient;
 }
 
 export function encodeSeal(seal: Seal): Uint8Array {
   const { changes, body, approvedBy, holders, shares, liars, shown, to, dealt, key } = seal;
   assert(holders.keys.length === shares.length, "every holder has a share");
+  const recipients = [seal.recipients, seal.nextRecipients].map(
+    (keys) => keys?.map(fromHex) ?? null,
+  );
   return encode([
     fromHex(changes),
     body,
@@ -99,6 +113,8 @@ export function encodeSeal(seal: Seal): Uint8Array {
     [...shown].map(([number, value]) => [number, value]),
     [to, [...dealt].map(([number, of]) => [number, of.map(shareValue)])],
     key ?? null,
+    // A seal of protocol version 1 keeps its encoding.
+    ...(recipients.some((keys) => keys !== null) ? recipients : []),
   ]);
 }
 
@@ -106,8 +122,8 @@ const most = limits.committeeWritersMax;
 const numberShape = natural(most);
 
 const sealShape: Shape<Seal> = (value, what) => {
-  const [changes, body, approvedBy, holding, shares, ...more] = fields(9)(value, what);
-  const [liars, shown, dealing, key] = more;
+  const [changes, body, approvedBy, holding, shares, ...more] = fields(9, 2)(value, what);
+  const [liars, shown, dealing, key, recipients = null, nextRecipients = null] = more;
   const [needs, keys] = fields(2)(holding, `${what}.holders`);
   const [to, dealt] = fields(2)(dealing, `${what}.dealing`);
   const sharesShape = list(shareShape, most);
@@ -131,6 +147,8 @@ const sealShape: Shape<Seal> = (value, what) => {
     to: natural(limits.epochsMax)(to, `${what}.to`),
     dealt: new Map(list(numbered(sharesShape), most)(dealt, `${what}.dealt`)),
     key: optional(exactBytes(32))(key, `${what}.key`) ?? undefined,
+    recipients: optional(recipientsShape)(recipients, `${what}.recipients`) ?? undefined,
+    nextRecipients: optional(recipientsShape)(nextRecipients, what) ?? undefined,
   };
 };
 

@@ -5,6 +5,7 @@ import {
   fromHex,
   limits,
   ok,
+  type PublicKey,
   type Result,
   utf8,
 } from "../base/index.ts";
@@ -30,6 +31,7 @@ import {
   newSecret,
   type SealedShare,
 } from "../secret/index.ts";
+import { recipientsShape } from "./share-keys-codec.ts";
 import { idOf } from "./signed.ts";
 import type { UpdateRecord } from "./update.ts";
 
@@ -46,6 +48,8 @@ export interface SealedUpdates {
   readonly epoch: number;
   readonly body: Uint8Array;
   readonly dealt: Dealt;
+  /** The writers' embargo keys, to which the shares are encrypted; `undefined` for their block keys. */
+  readonly recipients?: readonly PublicKey[] | undefined;
 }
 
 /** Longest sealed body, in bytes. */
@@ -78,16 +82,18 @@ export const dealtShape: Shape<Dealt> = (value, what) => {
 };
 
 const sealedShape: Shape<SealedUpdates> = (value, what) => {
-  const [epoch, body, dealt] = fields(3)(value, what);
+  const [epoch, body, dealt, recipients] = fields(3, 1)(value, what);
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     body: bytes(bodyBytesMax)(body, `${what}.body`),
     dealt: dealtShape(dealt, `${what}.dealt`),
+    recipients: recipients === undefined ? undefined : recipientsShape(recipients, what),
   };
 };
 
 function encodeTerms({ untilMs, sealed }: EmbargoTerms): Uint8Array {
-  const content = sealed && [sealed.epoch, sealed.body, dealtValue(sealed.dealt)];
+  const recipients = sealed?.recipients === undefined ? [] : [sealed.recipients.map(fromHex)];
+  const content = sealed && [sealed.epoch, sealed.body, dealtValue(sealed.dealt), ...recipients];
   return encode([untilMs, content ?? null]);
 }
 
@@ -107,12 +113,12 @@ export function readTerms(encoded: Uint8Array): Result<EmbargoTerms> {
 }
 
 /** The writers of an epoch as holders of shares: f+1 of them open an embargo; two where none may lie, if two may be up. */
-export function holdersOf({
-  faults: { n, f, c },
-  members,
-}: Pick<EpochConfiguration, "faults" | "members">): Holders {
+export function holdersOf(
+  { faults: { n, f, c }, members }: Pick<EpochConfiguration, "faults" | "members">,
+  recipients?: readonly PublicKey[],
+): Holders {
   return {
-    keys: members.map(({ blockKey }) => blockKey),
+    keys: recipients ?? members.map(({ blockKey }) => blockKey),
     needs: f > 0 ? f + 1 : Math.min(2, n - c),
   };
 }
@@ -146,6 +152,8 @@ export interface Sealing {
     of: Pick<UpdateRecord, "group" | "publisher" | "tree"> & {
       readonly untilMs: number;
       readonly configuration: EpochConfiguration;
+      /** The writers' embargo keys; `undefined` in protocol version 1. */
+      readonly recipients?: readonly PublicKey[] | undefined;
     },
     updates: readonly Uint8Array[],
   ) => Uint8Array;
@@ -156,12 +164,12 @@ export function newEmbargo(random: (count: number) => Uint8Array): Sealing {
   const { key, deal } = newSecret(random);
   return {
     contentKey: contentKeyOf(key),
-    terms: ({ configuration, untilMs, ...whose }, updates) => {
+    terms: ({ configuration, recipients, untilMs, ...whose }, updates) => {
       const { epoch } = configuration;
       const body = masked(key, encode([...updates]));
       const about = fromHex(aboutSealed(whose, { untilMs, epoch, body }));
-      const dealt = deal(holdersOf(configuration), about);
-      return encodeTerms({ untilMs, sealed: { epoch, body, dealt } });
+      const dealt = deal(holdersOf(configuration, recipients), about);
+      return encodeTerms({ untilMs, sealed: { epoch, body, dealt, recipients } });
     },
   };
 }

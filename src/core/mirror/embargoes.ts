@@ -4,10 +4,12 @@ import {
   fail,
   fromHex,
   Height,
+  hasRule,
   limits,
   ok,
   type PublicKey,
   type Result,
+  type RuleContext,
   type Steps,
 } from "../base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../committee/index.ts";
@@ -30,6 +32,7 @@ import type { OutcomeCode } from "./leaves.ts";
 import type { Ledger } from "./ledger.ts";
 import { unsealedTreeName } from "./path.ts";
 import { mayWrite } from "./policy.ts";
+import { areAnnounced, areSameRecipients, recipientsIn } from "./share-keys.ts";
 import {
   isSameShare,
   isWordSigned,
@@ -72,20 +75,28 @@ export function termsOf({ embargo }: UpdateRecord): EmbargoTerms | undefined {
  */
 export function embargoRefusal(
   record: UpdateRecord,
-  state: Pick<MirrorState, "embargoes" | "tsMs">,
+  state: Pick<MirrorState, "embargoes" | "tsMs" | "protocol" | "shareKeys">,
   { configuration }: Pick<MirrorConfig, "configuration">,
 ): OutcomeCode | undefined {
   if (record.embargo === undefined) return undefined;
   const terms = termsOf(record);
   const isSealedTree = unsealedTreeName(record.tree) !== record.tree;
-  if (terms === undefined || !isSealedTree || terms.untilMs > state.tsMs + limits.embargoMs)
-    return "malformed";
+  if (terms === undefined || !isSealedTree || !areValid(terms, state)) return "malformed";
   const present = embargoOn(state, record.tree)?.[1];
   if (terms.sealed === undefined) return present && isClosed(present) ? undefined : "refused";
   if (present !== undefined) return "refused";
   // The writers changed meanwhile, and the present ones have no shares.
   if (terms.sealed.epoch !== configuration.epoch) return "expired";
+  const { recipients } = terms.sealed;
+  const registry = { shareKeys: state.shareKeys, configuration };
+  if (recipients !== undefined && !areAnnounced(recipients, registry, "embargo")) return "expired";
   return isFull(record.publisher, state) ? "busy" : undefined;
+}
+
+function areValid({ untilMs, sealed }: EmbargoTerms, at: RuleContext): boolean {
+  // Released hosts cannot decode terms with recipients.
+  const isKnown = sealed?.recipients === undefined || hasRule("shareKeys", at);
+  return isKnown && untilMs <= at.tsMs + limits.embargoMs;
 }
 
 function isFull(by: PublicKey, { embargoes }: Pick<MirrorState, "embargoes">): boolean {
@@ -101,7 +112,7 @@ function areSharesRight(
   const { untilMs = 0, sealed } = termsOf(record) ?? {};
   if (sealed === undefined) return true;
   const about = fromHex(aboutSealed(record, { untilMs, ...sealed }));
-  return isDealt(sealed.dealt, holdersOf(configuration), about);
+  return isDealt(sealed.dealt, holdersOf(configuration, sealed.recipients), about);
 }
 
 /** What an update changes, and the root of its tree before and after. */
@@ -190,11 +201,12 @@ export class Embargoes {
     const present = embargoOn(this.#ledger.state, tree);
     if (present !== undefined) return this.#set(present[0], { ...present[1], untilMs });
     if (sealed === undefined) return;
-    const { epoch, body, dealt } = sealed;
+    const { epoch, body, dealt, recipients } = sealed;
     this.#keep(id, {
       ...{ body, changes: changes.digest },
       ...{ approvedBy: [...approvedBy], holders: holdersOf(this.#config.configuration) },
       ...{ shares: dealt.shares, liars: new Set(), shown: new Map(), to: 0, dealt: new Map() },
+      recipients,
       key: undefined,
     });
     const about = aboutSealed(record, { untilMs, ...sealed });
@@ -239,12 +251,13 @@ export class Embargoes {
   #deal({ word, id, embargo, seal }: PendingShare, shares: Seal["shares"]): void {
     const { configuration } = this.#config;
     const { epoch } = configuration;
-    const before = seal.to === epoch ? seal.dealt : new Map<number, Seal["shares"]>();
-    const dealt = new Map([...before, [word.number, shares]]);
-    if (dealt.size < seal.holders.needs) return this.#keep(id, { ...seal, to: epoch, dealt });
-    const now = { shares: joinDealt(dealt), holders: holdersOf(configuration) };
+    const recipients = word.keys?.recipients;
+    const dealt = new Map([...resharedIn(seal, epoch, recipients), [word.number, shares]]);
+    if (dealt.size < seal.holders.needs)
+      return this.#keep(id, { ...seal, to: epoch, dealt, nextRecipients: recipients });
+    const now = { shares: joinDealt(dealt), holders: holdersOf(configuration), recipients };
     const none = { liars: new Set<number>(), shown: new Map(), to: 0, dealt: new Map() };
-    this.#keep(id, { ...seal, ...none, ...now });
+    this.#keep(id, { ...seal, ...none, ...now, nextRecipients: undefined });
     this.#set(id, { ...embargo, epoch });
   }
 
@@ -291,6 +304,16 @@ export class Embargoes {
   }
 }
 
+/** The reshared shares for these writers. Shares can be combined only if they are encrypted to the same keys. */
+export function resharedIn(
+  { to, dealt, nextRecipients }: Seal,
+  epoch: number,
+  recipients: readonly PublicKey[] | undefined,
+): Seal["dealt"] {
+  const isSame = recipients === undefined || areSameRecipients(recipients, nextRecipients);
+  return to === epoch && isSame ? dealt : new Map();
+}
+
 /** What a word about a share concerns, and the key that signed it. */
 interface PendingShare {
   readonly word: SignedWord;
@@ -304,7 +327,7 @@ interface PendingShare {
 export function pendingShare(
   word: SignedWord,
   at: {
-    readonly state: Pick<MirrorState, "embargoes">;
+    readonly state: Around["state"];
     readonly get: MirrorView["get"];
   } & Pick<MirrorConfig, "configuration" | "verifier" | "group">,
 ): Result<PendingShare> {
@@ -315,7 +338,7 @@ export function pendingShare(
     return fail("NOT_PENDING", "the share is of no embargo that waits");
   const [id, embargo] = found;
   const seal = decodeSeal(stored);
-  const why = uselessness(word, { embargo, seal, configuration });
+  const why = uselessness(word, { embargo, seal, configuration, state });
   if (why !== undefined) return fail(why, "the word about a share changes nothing");
   const by = seal.holders.keys[word.number - 1];
   assert(by !== undefined, "every share has a holder");
@@ -327,28 +350,44 @@ export function pendingShare(
 /** What a word is compared with. */
 interface Around extends Pick<PendingShare, "embargo" | "seal"> {
   readonly configuration: EpochConfiguration;
+  readonly state: Pick<MirrorState, "embargoes" | "protocol" | "shareKeys">;
 }
 
 /** Why a word about a share changes nothing. */
-function uselessness({ epoch, number, share, says }: SignedWord, of: Around): string | undefined {
-  const { embargo, seal } = of;
-  const own = seal.shares[number - 1];
-  if (epoch !== embargo.epoch || own === undefined || !isSameShare(own, share))
-    return "OTHER_SHARE";
+function uselessness(word: SignedWord, around: Around): string | undefined {
+  const { epoch, number, says, keys } = word;
+  const { embargo, seal, state } = around;
+  // Released hosts cannot decode it.
+  if (keys !== undefined && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
+  if (epoch !== embargo.epoch || !isOwnShare(word, seal)) return "OTHER_SHARE";
   if (seal.liars.has(number)) return "KNOWN_LIAR";
   if (!isClosed(embargo)) return "NOT_PENDING";
   if (says.kind === "shown" && embargo.phase !== "due") return "TOO_EARLY";
   if (says.kind === "shown") return seal.shown.has(number) ? "KNOWN_SHARE" : undefined;
-  return uselessDeal(number, says, of);
+  return uselessDeal(word, says, around);
+}
+
+/** Whether a message names its sender's share, and the key to which that is encrypted. */
+function isOwnShare(
+  { number, share, keys }: SignedWord,
+  { shares, holders, recipients }: Seal,
+): boolean {
+  const own = shares[number - 1];
+  const key = (recipients ?? holders.keys)[number - 1];
+  const named = keys?.own ?? holders.keys[number - 1];
+  return own !== undefined && isSameShare(own, share) && named === key;
 }
 
 function uselessDeal(
-  number: number,
+  { number, keys }: SignedWord,
   to: { readonly epoch: number; readonly configuration: Digest },
-  { embargo, seal, configuration }: Around,
+  { embargo, seal, configuration, state }: Around,
 ): string | undefined {
   const { epoch } = configuration;
   const isMeant = to.epoch === epoch && to.configuration === configurationDigest(configuration);
   if (!isMeant || epoch <= embargo.epoch) return "OTHER_EPOCH";
-  return seal.to === epoch && seal.dealt.has(number) ? "KNOWN_SHARE" : undefined;
+  const announced = recipientsIn({ shareKeys: state.shareKeys, configuration }, "embargo");
+  if (hasRule("shareKeys", state) && !areSameRecipients(keys?.recipients, announced))
+    return "OTHER_SHARE";
+  return resharedIn(seal, epoch, announced).has(number) ? "KNOWN_SHARE" : undefined;
 }

@@ -51,6 +51,8 @@ export interface MirrorConfig {
   readonly court: HostJudge;
   /** The current epoch. */
   readonly configuration: EpochConfiguration;
+  /** An epoch of this group, up to the current one. */
+  readonly configurationOf: (epoch: number) => EpochConfiguration | undefined;
   /** `undefined` in the first epoch, which the genesis names. */
   readonly configurationDigest: Digest | undefined;
   /** The algorithms that the next epoch may name. */

@@ -32,7 +32,7 @@ export {
   nodeDigest,
   readNode,
 } from "./directory-node.ts";
-export { decodeSeal, type Embargo, type Seal } from "./embargo-state.ts";
+export { decodeSeal, type Embargo, hasShare } from "./embargo-state.ts";
 export {
   contentKeyOf,
   newEmbargo,
@@ -40,7 +40,7 @@ export {
   openedUpdateIds,
   releasedMark,
 } from "./embargo-terms.ts";
-export { embargoRefusal, pendingShare, termsOf } from "./embargoes.ts";
+export { embargoRefusal, pendingShare, resharedIn, termsOf } from "./embargoes.ts";
 export { EncodedChanges } from "./encoded-changes.ts";
 export {
   chunksDigest,
@@ -66,7 +66,6 @@ export { executing } from "./guard.ts";
 export { Holding } from "./holding.ts";
 export { liarAbout } from "./joint-evidence.ts";
 export { JointHolder, signaturesFor, type Want } from "./joint-holder.ts";
-export { handoverTo, strangeness } from "./joint-keys.ts";
 export {
   decodeCustody,
   decodeSignedCheckpoint,
@@ -75,12 +74,17 @@ export {
 export {
   dealOwnedKey,
   encodeJointWord,
+  isDkgMessage,
   isJointWordSigned,
   type JointSaying,
   readJointWord,
   type SignedJointWord,
   signersOf,
+  signingKeysOf,
 } from "./joint-word.ts";
+export { decryptShare, holderAmong, type KeyShare } from "./key-dealer.ts";
+export { senderFault } from "./key-sender.ts";
+export { type Sharings, sessionsOf, sharingId, sharingsOf } from "./key-sessions.ts";
 export { hashedPath, keySpaces, padded, stateKeys } from "./keys.ts";
 export {
   decodeLeaf,
@@ -138,6 +142,15 @@ export {
   type HeightRecord,
   type OutcomeRecord,
 } from "./records.ts";
+export { RegistryWait } from "./registry-wait.ts";
+export {
+  announceShareKeys,
+  encodeShareKeys,
+  isRegistryComplete,
+  readShareKeys,
+  recipientsIn,
+} from "./share-keys.ts";
+export type { ShareKeys } from "./share-keys-codec.ts";
 export {
   encodeWord,
   isWordSigned,

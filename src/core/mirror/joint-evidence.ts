@@ -16,8 +16,10 @@ import { byPlace } from "./joint-state.ts";
 import {
   aboutDealing,
   isDealingSound,
+  isDkgMessage,
   type JointSaying,
   jointWordId,
+  type KeyMessage,
   messagesMax,
   readJointWord,
   type SignedJointWord,
@@ -73,7 +75,7 @@ export function liarAbout(
     const to = of.configurationOf(says.to);
     return to !== undefined && !isDealingSound(word, to) ? word : undefined;
   }
-  if (says.kind === "complains") return liarOfTwo(word, readJointWord(about), of);
+  if (isAccusation(word)) return liarOfTwo(word, readJointWord(about), of);
   return says.kind === "signs" && isWrong(word, says, about) ? word : undefined;
 }
 
@@ -91,13 +93,19 @@ function isWrong(
   return said !== undefined && isAttemptPartSound(part) && !isRightPart(part, place, said);
 }
 
+type Accusation = KeyMessage<"complains" | "blames">;
+
+function isAccusation(word: SignedJointWord): word is Accusation {
+  return word.says.kind === "complains" || word.says.kind === "blames";
+}
+
 function liarOfTwo(
-  complaint: SignedJointWord,
+  complaint: Accusation,
   dealt: ReturnType<typeof readJointWord>,
   { isSigned, configurationOf }: Parameters<typeof liarAbout>[2],
 ): SignedJointWord | undefined {
-  if (complaint.says.kind !== "complains" || !dealt.ok || dealt.value.says.kind !== "deals")
-    return undefined;
+  if (!dealt.ok || dealt.value.says.kind !== "deals") return undefined;
+  if (isDkgMessage(complaint) !== isDkgMessage(dealt.value)) return undefined;
   const { key, place, says } = dealt.value;
   const to = configurationOf(says.to);
   const isNamed = jointWordId(dealt.value) === complaint.says.dealing;
@@ -109,13 +117,13 @@ function liarOfTwo(
 
 /** Who of two lied: a dealer about a share, or its holder, who complains. */
 export function liarIn(
-  complaint: SignedJointWord,
+  complaint: Accusation,
   dealt: SignedJointWord,
   to: EpochConfiguration,
 ): SignedJointWord {
   const { says, place } = complaint;
-  assert(says.kind === "complains" && dealt.says.kind === "deals", "one complains of the other");
-  const by = to.members[place - 1]?.blockKey;
+  assert(dealt.says.kind === "deals", "the accusation is about a dealing");
+  const by = dealt.says.encryption?.recipients[place - 1] ?? to.members[place - 1]?.blockKey;
   assert(by !== undefined, "the holder is a writer");
   const about = aboutDealing(dealt, dealt.says.to);
   return isWronged(dealt.says, says, { place, by, about }) === true ? dealt : complaint;

@@ -45,18 +45,42 @@ export interface JointKey {
   readonly certificate: Uint8Array | undefined;
   /** The 8 bytes by which minisign and signify find an imported key. */
   readonly number: Uint8Array | undefined;
+  /** Absent in protocol version 1. */
+  readonly dkg?: DkgState;
 }
 
+/** What the DKG of a key remembers across its sessions. */
+export interface DkgState {
+  /** Whether administrators allowed the key to be created although some writers have not confirmed their shares. */
+  readonly allowsAbsent: boolean;
+  /** Node keys of the dealers that were proven to cheat in `epoch`. Their dealings count again in the next epoch. */
+  readonly excluded: readonly PublicKey[];
+  readonly epoch: number;
+}
+
+/** Dealers come from two committees at most. More are not remembered, and the oldest make room. */
+export const excludedMax: number = 2 * limits.committeeWritersMax;
+
+const dkgShape: Shape<DkgState> = (value, what) => {
+  const [allowsAbsent, excluded, epoch] = fields(3)(value, what);
+  return {
+    allowsAbsent: natural(1)(allowsAbsent, `${what}.allowsAbsent`) === 1,
+    excluded: list(publicKey, excludedMax)(excluded, `${what}.excluded`),
+    epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
+  };
+};
+
 export function jointKeyValue([name, key]: readonly [string, JointKey]): Value {
-  const { by, createdS, publicKey: known, epoch, round, words, certificate, number } = key;
+  const { by, createdS, publicKey: known, epoch, round, words, certificate, number, dkg } = key;
   const made = known === undefined ? null : fromHex(known);
   const signed = [certificate ?? null, number ?? null];
-  return [name, fromHex(by), createdS, made, epoch, round, words, ...signed];
+  const later = dkg ? [[dkg.allowsAbsent ? 1 : 0, dkg.excluded.map(fromHex), dkg.epoch]] : [];
+  return [name, fromHex(by), createdS, made, epoch, round, words, ...signed, ...later];
 }
 
 export const jointKeyShape: Shape<readonly [string, JointKey]> = (value, what) => {
-  const [name, by, createdS, known, epoch, round, words, ...signed] = fields(9)(value, what);
-  const [certificate, number] = signed;
+  const [name, by, createdS, known, epoch, round, words, ...signed] = fields(9, 1)(value, what);
+  const [certificate, number, dkg] = signed;
   return [
     text(limits.treeNameBytesMax)(name, `${what}.name`),
     {
@@ -68,6 +92,7 @@ export const jointKeyShape: Shape<readonly [string, JointKey]> = (value, what) =
       words: natural()(words, `${what}.words`),
       certificate: optional(exactBytes(64))(certificate, `${what}.certificate`) ?? undefined,
       number: optional(exactBytes(8))(number, `${what}.number`) ?? undefined,
+      ...(dkg === undefined ? {} : { dkg: dkgShape(dkg, `${what}.dkg`) }),
     },
   ];
 };
@@ -115,7 +140,7 @@ export interface Custody {
   readonly coefficients: readonly Uint8Array[];
   /** Holders who have compared their shares. */
   readonly agreed: ReadonlySet<number>;
-  /** Dealers who lied about these shares. */
+  /** Dealers who lied about these shares. In protocol version 2: only those whose dealings are part of them. */
   readonly liars: ReadonlySet<number>;
 }
 
@@ -124,7 +149,7 @@ export interface Handover {
   readonly epoch: number;
   /** As many as are needed. */
   readonly dealings: Words;
-  /** Dealers who lied. */
+  /** Dealers who lied. Protocol version 2 has them in {@link DkgState}. */
   readonly liars: ReadonlySet<number>;
   /** Writers who have compared their shares. */
   readonly agreed: ReadonlySet<number>;

@@ -1,4 +1,12 @@
-import { assert, concatBytes, type Digest, fromHex, limits, type Result } from "../base/index.ts";
+import {
+  assert,
+  concatBytes,
+  type Digest,
+  fromHex,
+  limits,
+  type PublicKey,
+  type Result,
+} from "../base/index.ts";
 import {
   bytes,
   digest,
@@ -13,7 +21,7 @@ import {
   text,
   type Value,
 } from "../codec/index.ts";
-import { configurationDigest, type EpochConfiguration } from "../committee/index.ts";
+import { configurationDigest, type EpochConfiguration, type Member } from "../committee/index.ts";
 import { quorumOf } from "../consensus/index.ts";
 import {
   type Signer,
@@ -26,12 +34,15 @@ import {
   commitmentBytes,
   type DealtNumber,
   dealNumber,
+  dealPedPop,
   type Holders,
   isNumberDealt,
+  isPedPopDealing,
   numberProofBytes,
   type Shown,
 } from "../secret/index.ts";
 import { shareShape, shareValue } from "./embargo-terms.ts";
+import { recipientsShape } from "./share-keys-codec.ts";
 
 /** What a joint key signs. */
 export type Wanted =
@@ -62,14 +73,14 @@ export interface JointWord {
 export type JointSaying =
   /** Deals its part of a new key, or its share in one, to the writers with this configuration. */
   | ({ readonly kind: "deals"; readonly to: Digest } & DealtNumber)
-  /** Its shares from these writers are right. */
+  /** Its shares from these writers are right. Protocol version 1 only. */
   | { readonly kind: "agrees"; readonly dealers: readonly number[] }
-  /** Its share from this writer is wrong. `dealing`: digest of the word that dealt it. */
-  | ({
-      readonly kind: "complains";
-      readonly dealer: number;
-      readonly dealing: Digest;
-    } & Shown)
+  /** Protocol version 1 only. Released writers sent it; this one never does, because it can leak other shares. */
+  | ({ readonly kind: "complains" } & Accusation)
+  /** Its shares from the dealings with this {@link transcriptOf} are right. From protocol version 2 on. */
+  | { readonly kind: "confirms"; readonly transcript: Digest }
+  /** Its share from one dealing is wrong. From protocol version 2 on. */
+  | ({ readonly kind: "blames" } & Accusation)
   /** Asks for signatures. Commits to the nonces that it will use, one for each message. */
   | {
       readonly kind: "asks";
@@ -90,7 +101,32 @@ export type JointSaying =
       readonly next: readonly Uint8Array[];
     };
 
-/** A word with the signature of the writer's block key. */
+/** Names a dealing by its dealer's index and its digest, and reveals the ECDH secret of the accuser's share in it. */
+export interface Accusation extends Shown {
+  readonly dealer: number;
+  readonly dealing: Digest;
+}
+
+/** A signed message of one kind. */
+export type KeyMessage<Kind extends JointSaying["kind"]> = SignedJointWord & {
+  readonly says: Extract<JointSaying, { kind: Kind }>;
+};
+
+/** Whether a message is of this kind. */
+export function isKind<Kind extends JointSaying["kind"]>(
+  message: SignedJointWord,
+  kind: Kind,
+): message is KeyMessage<Kind> {
+  return message.says.kind === kind;
+}
+
+/** Whether a message exists only from protocol version 2 on. Released hosts cannot decode it. */
+export function isDkgMessage({ says }: JointWord): boolean {
+  if (says.kind === "deals") return says.encryption !== undefined;
+  return says.kind === "confirms" || says.kind === "blames";
+}
+
+/** A word with the signature of the writer's block key; a dealing of protocol version 2 may have that of its node key. */
 export interface SignedJointWord extends JointWord {
   readonly signature: Uint8Array;
 }
@@ -146,18 +182,35 @@ export function signingId({ by }: { readonly by: Digest }, wanted: Wanted): Dige
 export const jointWordId = (word: SignedJointWord): Digest =>
   taggedDigest("joint-key", encodeJointWord(word));
 
-const dealtNumberValue = ({ coefficients, shares, proof }: DealtNumber): Value => [
+/** Names a set of dealings, so that a confirmation counts for exactly these. */
+export function transcriptOf(dealings: ReadonlyMap<number, SignedJointWord>): Digest {
+  return taggedDigest("dkg-transcript", encode([...dealings.values()].map(encodeJointWord)));
+}
+
+const dealtNumberValue = ({ coefficients, shares, proof, encryption }: DealtNumber): Value => [
   coefficients,
   shares.map(shareValue),
   proof,
+  ...(encryption === undefined ? [] : [[encryption.recipients.map(fromHex), encryption.proofs]]),
 ];
+
+const encryptionShape: Shape<NonNullable<DealtNumber["encryption"]>> = (value, what) => {
+  const [recipients, proofs] = fields(2)(value, what);
+  const proofsShape = list(exactBytes(numberProofBytes), limits.committeeWritersMax);
+  return {
+    recipients: recipientsShape(recipients, `${what}.recipients`),
+    proofs: proofsShape(proofs, `${what}.proofs`),
+  };
+};
+
 const dealtNumberShape: Shape<DealtNumber> = (value, what) => {
-  const [coefficients, shares, proof] = fields(3)(value, what);
+  const [coefficients, shares, proof, encryption] = fields(3, 1)(value, what);
   const most = limits.committeeWritersMax;
   return {
     coefficients: list(exactBytes(32), most)(coefficients, `${what}.coefficients`),
     shares: list(shareShape, most)(shares, `${what}.shares`),
     proof: exactBytes(numberProofBytes)(proof, `${what}.proof`),
+    ...(encryption === undefined ? {} : { encryption: encryptionShape(encryption, what) }),
   };
 };
 
@@ -177,6 +230,10 @@ function sayingValue(says: JointSaying): Value {
       return [3, wantedValue(says.wanted), says.turn, says.atMs, says.commitments];
     case "signs":
       return [4, fromHex(says.signing), fromHex(says.attempt), says.parts, says.next];
+    case "confirms":
+      return [5, fromHex(says.transcript)];
+    case "blames":
+      return [6, says.dealer, fromHex(says.dealing), says.value, says.proof];
   }
 }
 
@@ -188,6 +245,16 @@ export const commitmentsShape: Shape<readonly Uint8Array[]> = list(
 );
 const partsShape: Shape<readonly Uint8Array[]> = list(exactBytes(32), messagesMax);
 
+const accusationShape: Shape<Accusation> = (value, what) => {
+  const [, dealer, dealing, point, proof] = fields(5)(value, what);
+  return {
+    dealer: placeShape(dealer, `${what}.dealer`),
+    dealing: digest(dealing, `${what}.dealing`),
+    value: exactBytes(32)(point, `${what}.value`),
+    proof: exactBytes(numberProofBytes)(proof, `${what}.proof`),
+  };
+};
+
 const sayings: readonly Shape<JointSaying>[] = [
   (value, what) => {
     const [, to, dealt] = fields(3)(value, what);
@@ -198,16 +265,7 @@ const sayings: readonly Shape<JointSaying>[] = [
     const most = limits.committeeWritersMax;
     return { kind: "agrees", dealers: list(placeShape, most)(dealers, `${what}.dealers`) };
   },
-  (value, what) => {
-    const [, dealer, dealing, point, proof] = fields(5)(value, what);
-    return {
-      kind: "complains",
-      dealer: placeShape(dealer, `${what}.dealer`),
-      dealing: digest(dealing, `${what}.dealing`),
-      value: exactBytes(32)(point, `${what}.value`),
-      proof: exactBytes(numberProofBytes)(proof, `${what}.proof`),
-    };
-  },
+  (value, what) => ({ kind: "complains", ...accusationShape(value, what) }),
   (value, what) => {
     const [, wanted, turn, atMs, commitments] = fields(5)(value, what);
     return {
@@ -228,6 +286,8 @@ const sayings: readonly Shape<JointSaying>[] = [
       next: commitmentsShape(next, `${what}.next`),
     };
   },
+  (value, what) => ({ kind: "confirms", transcript: digest(fields(2)(value, what)[1], what) }),
+  (value, what) => ({ kind: "blames", ...accusationShape(value, what) }),
 ];
 
 const bodyOf = ({ key, made, round, epoch, place, says }: JointWord): Value => [
@@ -276,9 +336,24 @@ export function readJointWord(wire: Uint8Array): Result<SignedJointWord> {
 /** Whether the writer signed the word. */
 export function isJointWordSigned(
   { signature, ...word }: SignedJointWord,
-  of: { readonly by: Signer["publicKey"]; readonly verifier: Verifier; readonly group: Digest },
+  {
+    by,
+    verifier,
+    group,
+  }: { readonly by: PublicKey; readonly verifier: Verifier; readonly group: Digest },
 ): boolean {
-  return of.verifier.verify(of.by, signedBytes(word, of.group), signature);
+  return verifier.verify(by, signedBytes(word, group), signature);
+}
+
+/**
+ * The keys of a writer that may sign a message. A writer can reshare after it has erased the block key of the share's
+ * epoch, and then signs with its node key.
+ */
+export function signingKeysOf(
+  word: JointWord,
+  { blockKey, nodeKey }: Member,
+): readonly PublicKey[] {
+  return word.says.kind === "deals" && isDkgMessage(word) ? [blockKey, nodeKey] : [blockKey];
 }
 
 /** The writers of an epoch as holders of a joint key: a quorum signs. */
@@ -289,33 +364,62 @@ export function signersOf({
   return { keys: members.map(({ blockKey }) => blockKey), needs: quorumOf(faults) };
 }
 
-/** What a dealing is about. Its shares and its proof are worth nothing elsewhere. */
-export function aboutDealing(
-  { key, round, epoch, place }: Omit<JointWord, "says" | "made">,
+/** Who deals, and for which key. The owner of an imported key has index 0. */
+type Dealer = Omit<JointWord, "says">;
+
+function contextOf(
+  { key, made, round, epoch, place }: Dealer,
   to: Digest,
+  isPedPop: boolean,
 ): Uint8Array {
-  return concatBytes([encode([key, round, epoch, place]), fromHex(to)]);
+  if (!isPedPop) return concatBytes([encode([key, round, epoch, place]), fromHex(to)]);
+  // The change that imports a key contains the dealing, so the dealing cannot name it.
+  const change = place === 0 ? null : fromHex(made);
+  return fromHex(
+    taggedDigest("dkg-context", encode([key, change, round, epoch, place, fromHex(to)])),
+  );
+}
+
+/** The context of a dealing to the committee `to`. Its shares and proofs are valid in no other one. */
+export function aboutDealing(word: JointWord, to: Digest): Uint8Array {
+  return contextOf(word, to, isDkgMessage(word));
+}
+
+/** The committee that gets shares. */
+export interface DealingTarget {
+  readonly to: EpochConfiguration;
+  /** The writers' DKG keys; `undefined` in protocol version 1. */
+  readonly recipients?: readonly PublicKey[] | undefined;
+  readonly random: (count: number) => Uint8Array;
+}
+
+/** Shares a secret among the writers of an epoch. */
+export function dealTo(
+  secret: bigint,
+  dealer: Dealer,
+  { to: configuration, recipients, random }: DealingTarget,
+): Extract<JointSaying, { kind: "deals" }> {
+  const to = configurationDigest(configuration);
+  const about = contextOf(dealer, to, recipients !== undefined);
+  const { keys, needs } = signersOf(configuration);
+  const deal = recipients === undefined ? dealNumber : dealPedPop;
+  const holders = { keys: recipients ?? keys, needs };
+  return { kind: "deals", to, ...deal(secret, { holders, about, random }) };
 }
 
 /** Deals a key to the writers of an epoch, as its owner. Returns what the change by administrators needs. */
-export function dealOwnedKey(
-  name: string,
-  seed: Uint8Array,
-  {
-    to,
-    random,
-  }: { readonly to: EpochConfiguration; readonly random: (count: number) => Uint8Array },
-): Uint8Array {
-  const digestOfIt = configurationDigest(to);
-  const about = aboutDealing({ key: name, round: 0, epoch: to.epoch, place: 0 }, digestOfIt);
-  const dealt = dealNumber(scalarOfSeed(seed), { holders: signersOf(to), about, random });
-  return encode(dealtNumberValue(dealt));
+export function dealOwnedKey(name: string, seed: Uint8Array, target: DealingTarget): Uint8Array {
+  const owner = { key: name, made: "" as Digest, round: 0, epoch: target.to.epoch, place: 0 };
+  return encode(dealtNumberValue(dealTo(scalarOfSeed(seed), owner, target)));
 }
 
-/** Whether the form of a dealing is right, for the writers of an epoch. */
+/** Checks all that is public about a dealing to the writers of an epoch. */
 export function isDealingSound(word: JointWord, to: EpochConfiguration): boolean {
   const { says } = word;
-  assert(says.kind === "deals", "the word deals something");
-  const isMeant = says.to === configurationDigest(to);
-  return isMeant && isNumberDealt(says, signersOf(to), aboutDealing(word, says.to));
+  assert(says.kind === "deals", "the message is a dealing");
+  if (says.to !== configurationDigest(to)) return false;
+  const holders = signersOf(to);
+  const about = aboutDealing(word, says.to);
+  if (says.encryption === undefined) return isNumberDealt(says, holders, about);
+  return isPedPopDealing(says, { count: holders.keys.length, needs: holders.needs }, about);
 }

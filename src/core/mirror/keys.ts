@@ -112,6 +112,8 @@ export const stateKeys = {
   jointNow: (name: string): string => `${keySpaces.jointKey}/now/${name}`,
   jointBefore: (name: string): string => `${keySpaces.jointKey}/before/${name}`,
   jointNext: (name: string): string => `${keySpaces.jointKey}/next/${name}`,
+  /** The session in which the holders in `jointBefore` reshare. */
+  jointRepair: (name: string): string => `${keySpaces.jointKey}/repair/${name}`,
   /** The {@link Signing} with this id. */
   signing: (id: Digest): string => `${keySpaces.jointKey}/signing/${id}`,
   /** The newest checkpoint that a joint key signed. */

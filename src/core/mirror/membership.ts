@@ -5,6 +5,7 @@ import {
   type Fault,
   fail,
   fromHex,
+  hasRule,
   limits,
   ok,
   type PublicKey,
@@ -151,13 +152,8 @@ export function decide(
   const { id, record } = signed;
   const { change, nonce, untilMs } = record;
   const signers = signersOf(signed, view);
-  if (signers.length > 0 && !isPossessed(change, view))
-    return fail("NOT_POSSESSED", "the joining host has not signed with all its keys");
-  if (signers.length > 0 && !isSupported(change, view))
-    return fail(
-      "NOT_SUPPORTED",
-      "fewer than a quorum of the writers support this protocol version",
-    );
+  const fault = signers.length > 0 ? preconditionFault(change, view) : undefined;
+  if (fault !== undefined) return fault;
   const approved = approve(membership, { id, change, nonce, untilMs, signers }, view);
   if (!approved.ok) return approved;
   assert(signers.length > 0, "nothing is decided without a new signature");
@@ -175,9 +171,18 @@ export function decide(
   return ok({ kind: "planned", membership: { ...planned, endingMs } });
 }
 
-function isSupported(change: CommitteeChange, view: EpochView): boolean {
-  if (change.kind !== "upgrade") return true;
-  return supportersOf(change, view).length >= quorumOf(view.configuration.faults);
+function preconditionFault(change: CommitteeChange, view: EpochView): Result<never> | undefined {
+  if (!isPossessed(change, view))
+    return fail("NOT_POSSESSED", "the joining host has not signed with all its keys");
+  if (change.kind === "joint-key" && change.allowsAbsent && !hasRule("shareKeys", view))
+    return fail("NOT_SUPPORTED", "this needs protocol version 2; run: smalti epoch upgrade");
+  const quorum = quorumOf(view.configuration.faults);
+  if (change.kind === "upgrade" && supportersOf(change, view).length < quorum)
+    return fail(
+      "NOT_SUPPORTED",
+      "fewer than a quorum of the writers support this protocol version",
+    );
+  return undefined;
 }
 
 function isPossessed(change: CommitteeChange, { group, verifier }: EpochView): boolean {

@@ -1,8 +1,6 @@
-import { fromHex, type PublicKey } from "../base/index.ts";
-import { exactBytes, fields, publicKey, type Shape, type Value } from "../codec/index.ts";
-
-/** The protocols that encrypt shares to a writer. Each has a key of its own. */
-export type SharePurpose = "dkg" | "embargo";
+import { fromHex, limits, type PublicKey } from "../base/index.ts";
+import { exactBytes, fields, list, publicKey, type Shape, type Value } from "../codec/index.ts";
+import type { SharePurpose } from "../secret/index.ts";
 
 /** A writer's announcement of the keys to which its shares are encrypted, as long as it has this block key. */
 export interface ShareKeys extends Readonly<Record<SharePurpose, PublicKey>> {
@@ -15,6 +13,12 @@ export interface ShareKeys extends Readonly<Record<SharePurpose, PublicKey>> {
 export function shareKeysValue({ blockKey, dkg, embargo, signature }: ShareKeys): Value {
   return [fromHex(blockKey), fromHex(dkg), fromHex(embargo), signature];
 }
+
+/** Reads a list with one key for each writer. */
+export const recipientsShape: Shape<readonly PublicKey[]> = list(
+  publicKey,
+  limits.committeeWritersMax,
+);
 
 /** Reads {@link shareKeysValue}. */
 export const shareKeysShape: Shape<ShareKeys> = (value, what) => {

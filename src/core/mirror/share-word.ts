@@ -1,10 +1,18 @@
-import { type Digest, equalBytes, fromHex, limits, type Result } from "../base/index.ts";
+import {
+  type Digest,
+  equalBytes,
+  fromHex,
+  limits,
+  type PublicKey,
+  type Result,
+} from "../base/index.ts";
 import {
   digest,
   encode,
   exactBytes,
   fields,
   natural,
+  publicKey,
   read,
   require,
   type Shape,
@@ -15,6 +23,7 @@ import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypt
 import {
   type Dealt,
   dealShare,
+  deriveShareKey,
   type HolderKey,
   isShareDealt,
   isShown,
@@ -24,6 +33,7 @@ import {
   showShare,
 } from "../secret/index.ts";
 import { dealtShape, dealtValue, holdersOf, shareShape, shareValue } from "./embargo-terms.ts";
+import { recipientsShape } from "./share-keys-codec.ts";
 
 /** What a writer of an epoch says about its share in the key of an embargo. */
 export interface ShareWord {
@@ -37,6 +47,16 @@ export interface ShareWord {
     | ({ readonly kind: "shown" } & Shown)
     /** Deals the share to the writers of a later epoch, whose configuration it names. */
     | ({ readonly kind: "dealt"; readonly epoch: number; readonly configuration: Digest } & Dealt);
+  /** Absent if only block keys are involved, as in protocol version 1. */
+  readonly keys?: EncryptionKeys;
+}
+
+/** The keys that the proof in a message is about. The message names them so that it can be judged without the state. */
+interface EncryptionKeys {
+  /** The key to which the sender's share is encrypted. */
+  readonly own: PublicKey;
+  /** The keys to which it reshares; none if it reveals its share. */
+  readonly recipients: readonly PublicKey[];
 }
 
 /** A word with the signature of the holder's block key. */
@@ -44,12 +64,13 @@ export interface SignedWord extends ShareWord {
   readonly signature: Uint8Array;
 }
 
-function bodyOf({ about, epoch, number, share, says }: ShareWord): Value {
+function bodyOf({ about, epoch, number, share, says, keys }: ShareWord): Value {
   const said =
     says.kind === "shown"
       ? [0, says.value, says.proof]
       : [1, [says.epoch, fromHex(says.configuration)], dealtValue(says)];
-  return [fromHex(about), epoch, number, shareValue(share), said];
+  const named = keys === undefined ? [] : [[fromHex(keys.own), keys.recipients.map(fromHex)]];
+  return [fromHex(about), epoch, number, shareValue(share), said, ...named];
 }
 
 /** What the shares for a later epoch are about. */
@@ -77,28 +98,45 @@ type Random = (count: number) => Uint8Array;
 /** A holder's share, and the network for which it speaks. */
 interface Own extends Pick<ShareWord, "about" | "epoch" | "number" | "share"> {
   readonly group: Digest;
+  /** Whether the share is encrypted to the holder's embargo key. Otherwise it is encrypted to its block key. */
+  readonly hasShareKey?: boolean;
 }
+
+type BlockKey = HolderKey & { readonly signer: Signer };
 
 /** Opens a share. The holder must not do so before the embargo has ended by the order's time. */
 export function signShown(
-  { group, ...own }: Own,
-  key: HolderKey & { readonly signer: Signer },
+  { group, hasShareKey, ...own }: Own,
+  block: BlockKey,
   random: Random,
 ): Uint8Array {
+  const key = hasShareKey ? deriveShareKey(block, "embargo") : block;
   const shown = showShare({ about: fromHex(own.about), share: own.share }, key, random);
-  return signWord({ ...own, says: { kind: "shown", ...shown } }, key.signer, group);
+  const keys = hasShareKey ? { keys: { own: key.publicKey, recipients: [] } } : {};
+  return signWord({ ...own, says: { kind: "shown", ...shown }, ...keys }, block.signer, group);
+}
+
+/** The committee to which a share is reshared. */
+interface Successors {
+  readonly to: EpochConfiguration;
+  /** Their embargo keys; `undefined` in protocol version 1. */
+  readonly recipients?: readonly PublicKey[] | undefined;
+  readonly random: Random;
 }
 
 /** Deals a share to the writers of a later epoch. */
 export function signDealt(
-  { group, ...own }: Own,
-  key: HolderKey & { readonly signer: Signer },
-  of: { readonly to: EpochConfiguration; readonly random: Random },
+  { group, hasShareKey, ...own }: Own,
+  block: BlockKey,
+  { to: configuration, recipients, random }: Successors,
 ): Uint8Array {
-  const to = { epoch: of.to.epoch, configuration: configurationDigest(of.to) };
+  const key = hasShareKey ? deriveShareKey(block, "embargo") : block;
+  const to = { epoch: configuration.epoch, configuration: configurationDigest(configuration) };
   const held = { about: aboutNext(own.about, to.configuration), share: own.share };
-  const dealt = dealShare(held, key, { holders: holdersOf(of.to), random: of.random });
-  return signWord({ ...own, says: { kind: "dealt", ...to, ...dealt } }, key.signer, group);
+  const dealt = dealShare(held, key, { holders: holdersOf(configuration, recipients), random });
+  const keys = recipients === undefined ? {} : { keys: { own: key.publicKey, recipients } };
+  const says = { kind: "dealt", ...to, ...dealt } as const;
+  return signWord({ ...own, says, ...keys }, block.signer, group);
 }
 
 const saysShape: Shape<ShareWord["says"]> = (value, what) => {
@@ -119,14 +157,23 @@ const saysShape: Shape<ShareWord["says"]> = (value, what) => {
   };
 };
 
+const keysShape: Shape<EncryptionKeys> = (value, what) => {
+  const [own, recipients] = fields(2)(value, what);
+  return {
+    own: publicKey(own, `${what}.own`),
+    recipients: recipientsShape(recipients, `${what}.recipients`),
+  };
+};
+
 const wordShape: Shape<ShareWord> = (value, what) => {
-  const [about, epoch, number, share, says] = fields(5)(value, what);
+  const [about, epoch, number, share, says, keys] = fields(5, 1)(value, what);
   return {
     about: digest(about, `${what}.about`),
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     number: natural(limits.committeeWritersMax)(number, `${what}.number`),
     share: shareShape(share, `${what}.share`),
     says: saysShape(says, `${what}.says`),
+    ...(keys === undefined ? {} : { keys: keysShape(keys, `${what}.keys`) }),
   };
 };
 
@@ -152,12 +199,14 @@ export function isWordSigned(
 
 /** Whether the holder did what it says. `to` are the writers of the epoch to which it deals its share. */
 export function isWordTrue(
-  { about, share, says }: ShareWord,
-  { by, to }: { readonly by: Signer["publicKey"]; readonly to: EpochConfiguration },
+  { about, share, says, keys }: ShareWord,
+  { by: blockKey, to }: { readonly by: PublicKey; readonly to: EpochConfiguration },
 ): boolean {
+  const by = keys?.own ?? blockKey;
   if (says.kind === "shown") return isShown(says, { about: fromHex(about), share, by });
   const held = { about: aboutNext(about, says.configuration), share, by };
-  return isShareDealt(says, held, holdersOf(to));
+  const holders = holdersOf(to, keys?.recipients);
+  return holders.keys.length === to.members.length && isShareDealt(says, held, holders);
 }
 
 export const isSameShare = (a: SealedShare, b: SealedShare): boolean =>

@@ -22,7 +22,7 @@ import {
   type Signing,
 } from "./joint-state.ts";
 import {
-  type JointSaying,
+  type KeyMessage,
   messagesMax,
   messagesOf,
   type SignedJointWord,
@@ -43,10 +43,6 @@ const aheadMs = 60_000;
 const attemptsMax = 3;
 /** Work of using one message's commitments of one signer, in the units of `Steps`. */
 const messageWork = 20;
-
-type Saying<Kind extends JointSaying["kind"]> = SignedJointWord & {
-  readonly says: Extract<JointSaying, { kind: Kind }>;
-};
 
 /** An update that the writers signed themselves, and who did. */
 export interface SignedTogether {
@@ -140,7 +136,7 @@ export class Signings {
     return oldest !== undefined;
   }
 
-  *onAsks(word: Saying<"asks">, of: Around): Steps<string | undefined> {
+  *onAsks(word: KeyMessage<"asks">, of: Around): Steps<string | undefined> {
     const { place, key: name, says } = word;
     const { wanted, commitments } = says;
     if (!isFit(messagesOf(wanted), commitments, of.needs)) return "MALFORMED_SHAPE";
@@ -181,7 +177,7 @@ export class Signings {
     return undefined;
   }
 
-  *onSigns(word: Saying<"signs">, of: Around): Steps<string | SignedTogether | undefined> {
+  *onSigns(word: KeyMessage<"signs">, of: Around): Steps<string | SignedTogether | undefined> {
     const { place, says } = word;
     const open = this.#ledger.state.signings.get(says.signing);
     if (open === undefined || open.isDone || open.key !== word.key) return "NOT_PENDING";

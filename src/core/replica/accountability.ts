@@ -93,7 +93,9 @@ export class Accountability {
       },
       atMs,
     );
-    const court = { network, verifier };
+    // Evidence of a later protocol version would never be ordered, and released peers would blame this host for it.
+    const ordered = { protocol: state().protocol, tsMs: Number.POSITIVE_INFINITY };
+    const court = { network, verifier, ordered };
     this.proofs = new Proofs({ self: author, court, get: view.get });
     this.splitting = new Splitting({
       network,

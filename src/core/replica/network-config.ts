@@ -5,7 +5,13 @@ import {
   misbehavioursOf,
 } from "../accountability/index.ts";
 import { assert, type Digest, fail, ok, type Result } from "../base/index.ts";
-import { firstEpochOf, knowsEmbargoes, knowsJointKeys, type Network } from "../committee/index.ts";
+import {
+  epochOf,
+  firstEpochOf,
+  knowsEmbargoes,
+  knowsJointKeys,
+  type Network,
+} from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import { genesisState, type MirrorConfig, type MirrorState } from "../mirror/index.ts";
 import { readStatement } from "../opinion/index.ts";
@@ -34,6 +40,7 @@ export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConf
       sibling: (wire) => siblingOf(wire, network, verifier),
     },
     configuration: network.configuration,
+    configurationOf: (epoch) => epochOf(network, epoch)?.configuration,
     configurationDigest: network.configurationDigest,
     algorithms: network.algorithms,
     startMs: network.startMs,

@@ -17,7 +17,6 @@ export {
 } from "./dealing.ts";
 export { commitmentBytes, isCommitment, type Nonces, newNonces, Signature } from "./frost.ts";
 export {
-  complain,
   type DealtNumber,
   dealNumber,
   isNumberDealt,
@@ -29,6 +28,8 @@ export {
   randomNumber,
   shareAt,
 } from "./numbers.ts";
+export { blame, dealPedPop, isPedPopDealing } from "./pedpop.ts";
+export { deriveShareKey, noRecipient, type SharePurpose } from "./share-key.ts";
 export {
   joinSecret,
   keyStream,

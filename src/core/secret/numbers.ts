@@ -1,4 +1,4 @@
-import { assert, bigEndian, concatBytes, fromHex, type PublicKey } from "../base/index.ts";
+import { assert, bigEndian, concatBytes, defined, fromHex, type PublicKey } from "../base/index.ts";
 import {
   type Element,
   elementOfKey,
@@ -15,11 +15,12 @@ import {
 } from "../crypto/index.ts";
 import { type HolderKey, type Holders, type SealedShare, type Shown, weights } from "./dealing.ts";
 import { type Equation, isProven, proofBytes, prove } from "./linear-proof.ts";
+import { deriveShareKey } from "./share-key.ts";
 
 /**
- * Sharing of a number among keys (Feldman 1987). Share j is the value at j of a random polynomial of degree `needs` − 1,
- * and the number its value at 0. Everybody sees the coefficients times the generator, and can compute what each share is
- * times the generator. Only its holder can compare a share with that. Whoever got a wrong one opens it for everybody.
+ * Feldman verifiable secret sharing (1987), with shares encrypted by ECDH. Share j is the value at j of a random
+ * polynomial of degree `needs` − 1, and the secret is its value at 0. The commitments to the coefficients are public, but
+ * only its holder can check a share against them. `pedpop.ts` adds what makes a complaint about a wrong share safe.
  */
 export interface DealtNumber {
   /** The coefficients times the generator, the constant first. */
@@ -27,6 +28,14 @@ export interface DealtNumber {
   readonly shares: readonly SealedShare[];
   /** Proves that the dealer knows the number. Otherwise it could choose one that cancels those of others. */
   readonly proof: Uint8Array;
+  /** Absent in protocol version 1, which encrypts shares to the block keys and proves nothing about ephemeral keys. */
+  readonly encryption?: ShareEncryption;
+}
+
+/** To which keys the shares of a dealing are encrypted, and the proofs that the dealer knows each ephemeral key. */
+export interface ShareEncryption {
+  readonly recipients: readonly PublicKey[];
+  readonly proofs: readonly Uint8Array[];
 }
 
 /** Length of the proof of {@link DealtNumber}, in bytes. */
@@ -45,10 +54,24 @@ function hider(point: Uint8Array, about: Uint8Array): bigint {
 const ofShare = (about: Uint8Array, place: number): Uint8Array =>
   concatBytes([about, bigEndian(place, 2)]);
 
-/** Deals a number. `about` says what for: the shares and the proof are worth nothing elsewhere. */
-export function dealNumber(
+/** For whom a secret is shared. `about` is the context: the shares and proofs are valid in no other one. */
+export interface DealingOptions {
+  readonly holders: Holders;
+  readonly about: Uint8Array;
+  readonly random: Random;
+}
+
+/** Shares a secret as protocol version 1 does. */
+export function dealNumber(number: bigint, options: DealingOptions): DealtNumber {
+  const ephemerals = options.holders.keys.map(() => randomNumber(options.random));
+  return encryptShares(number, ephemerals, options);
+}
+
+/** Shares a secret, and encrypts each share with the ephemeral secret key of the same index. */
+export function encryptShares(
   number: bigint,
-  { holders, about, random }: { holders: Holders; about: Uint8Array; random: Random },
+  ephemerals: readonly bigint[],
+  { holders, about, random }: DealingOptions,
 ): DealtNumber {
   const { keys, needs } = holders;
   assert(needs >= 1 && needs <= keys.length, "the shares suffice");
@@ -63,7 +86,7 @@ export function dealNumber(
       (sum, one) => scalars.add(scalars.multiply(sum, place), one),
       0n,
     );
-    const blind = randomNumber(random);
+    const blind = defined(ephemerals[i], "an ephemeral key for each holder");
     const point = writeElement(secretSum([[element, blind]]));
     return {
       mask: writeMultiple(blind),
@@ -78,7 +101,8 @@ export function dealNumber(
 
 const first = (secrets: readonly bigint[]): bigint => secrets[0] ?? 0n;
 
-function knowledge([constant]: readonly Uint8Array[]): readonly Equation[] | undefined {
+/** The statement of a Schnorr proof that the prover knows the discrete logarithm of the first of these points. */
+export function knowledge([constant]: readonly Uint8Array[]): readonly Equation[] | undefined {
   const sum = constant && readElement(constant);
   return sum && [{ sum, terms: [[groupGenerator, first]] }];
 }
@@ -116,15 +140,16 @@ export function shareAt(coefficients: readonly Uint8Array[], place: number): Ele
   return rest.reduce((sum, one) => publicSum([[sum, BigInt(place)]]).add(one), last);
 }
 
-/** Opens a share; `undefined` if it is not the one that the coefficients promise. */
+/** Decrypts a share, given its holder's block key; `undefined` if it does not match the commitments. */
 export function openNumber(
-  { coefficients, shares }: DealtNumber,
+  { coefficients, shares, encryption }: DealtNumber,
   { place, key, about }: { readonly place: number; readonly key: HolderKey; about: Uint8Array },
 ): bigint | undefined {
   const share = shares[place - 1];
   const mask = share && readElement(share.mask);
   if (share === undefined || mask === undefined) return undefined;
-  const point = writeElement(secretSum([[mask, scalarOfSeed(key.seed)]]));
+  const { seed } = encryption === undefined ? key : deriveShareKey(key, "dkg");
+  const point = writeElement(secretSum([[mask, scalarOfSeed(seed)]]));
   return opened({ coefficients, share, point }, ofShare(about, place), place);
 }
 
@@ -162,13 +187,23 @@ const openingBytes = (
   { about, point }: { about: Uint8Array; point: Uint8Array },
 ): Uint8Array => concatBytes([about, fromHex(key), mask, masked, point]);
 
-/** Opens a wrong share for everybody, with a proof that this is what its holder got. */
-export function complain(
+/** A share of a dealing, and the key that decrypts it. */
+export interface Recipient {
+  readonly place: number;
+  readonly key: HolderKey;
+  readonly about: Uint8Array;
+}
+
+/**
+ * Returns the ECDH secret of one share, with a proof that it is correct (Chaum and Pedersen 1992). This multiplies the
+ * secret key by a point that the dealer chose, so it decrypts every ciphertext with that point. Call it only through
+ * `blame`, which checks that the dealer knows the ephemeral key.
+ */
+export function revealSharedSecret(
   { shares }: Pick<DealtNumber, "shares">,
-  of: { readonly place: number; readonly key: HolderKey; about: Uint8Array },
+  { place, key, about }: Recipient,
   random: Random,
 ): Shown {
-  const { place, key, about } = of;
   const share = shares[place - 1];
   const mask = share && readElement(share.mask);
   assert(share !== undefined && mask !== undefined, "the form of a dealing was checked");

@@ -104,6 +104,8 @@ export function fractionState(
       // Neither group has a quorum of those who have shares.
       jointKeys: new Map(),
       signings: new Map(),
+      // The announcements were signed for the old group.
+      shareKeys: new Map(),
     },
   };
 }

@@ -1,0 +1,64 @@
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import * as v from "valibot";
+import { type Digest, fromHex, isDigest, toHex } from "../../core/base/index.ts";
+import type { Network } from "../../core/committee/index.ts";
+import { scalars } from "../../core/crypto/index.ts";
+import type { KeyShare } from "../../core/mirror/index.ts";
+import { eraseKeyFile, readSecret, replaceFile } from "../../io/files/index.ts";
+import { StorageError } from "../../io/ports/index.ts";
+
+/**
+ * Shares of threshold keys from earlier epochs, in files beside the keys. A writer saves a share that may still be needed
+ * before it erases the block key that decrypts it, so no epoch has to stay open for a key.
+ */
+
+/** A share, and the group and epoch in which this host saved it. */
+export interface SavedShare extends KeyShare, Pick<Network, "group" | "epoch"> {}
+
+const digest = v.custom<Digest>(isDigest);
+const count = v.pipe(v.number(), v.integer(), v.minValue(0));
+const fileSchema = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({ version: v.literal(1), group: digest, epoch: count, index: count, share: digest }),
+);
+
+const fileOf = (directory: string, sharing: Digest): string => join(directory, `${sharing}.share`);
+
+/** Reads all saved shares, by the id of their sharing. Throws KEY_*. */
+export async function savedShares(directory: string): Promise<ReadonlyMap<Digest, SavedShare>> {
+  const shares = new Map<Digest, SavedShare>();
+  for (const name of await readdir(directory)) {
+    const sharing = /^(\w+)\.share$/.exec(name)?.[1];
+    if (!isDigest(sharing)) continue;
+    const text = await readSecret(fileOf(directory, sharing)).catch(unlessMissing);
+    const parsed = v.safeParse(fileSchema, text);
+    // Files are written atomically, so this one is being erased, or a crash interrupted that.
+    if (!parsed.success) continue;
+    const { group, epoch, index, share } = parsed.output;
+    shares.set(sharing, { group, epoch, place: index, share: scalars.from(fromHex(share)) });
+  }
+  return shares;
+}
+
+function unlessMissing(error: unknown): undefined {
+  if (error instanceof StorageError && error.code === "KEY_MISSING") return undefined;
+  throw error;
+}
+
+/** Writes a share durably. */
+export async function saveShare(
+  directory: string,
+  sharing: Digest,
+  saved: SavedShare,
+): Promise<void> {
+  const { group, epoch, place: index } = saved;
+  const content = { version: 1, group, epoch, index, share: toHex(scalars.write(saved.share)) };
+  await replaceFile(fileOf(directory, sharing), `${JSON.stringify(content, null, 2)}\n`);
+}
+
+/** Erases a share that nobody needs any more. */
+export function eraseShare(directory: string, sharing: Digest): Promise<void> {
+  return eraseKeyFile(fileOf(directory, sharing));
+}

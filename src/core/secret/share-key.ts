@@ -1,0 +1,26 @@
+import { assert, PublicKey, toHex, utf8 } from "../base/index.ts";
+import { scalarOfSeed, sha512Half, writeMultiple } from "../crypto/index.ts";
+import type { HolderKey } from "./dealing.ts";
+
+/** The protocols that encrypt shares to a writer. Each has a key of its own. */
+export type SharePurpose = "dkg" | "embargo";
+
+/**
+ * Derives the key to which one protocol encrypts a writer's shares. Whatever that key reveals says nothing about the block
+ * key, or about the key of the other protocol. It needs no file, and is gone when the block key is erased.
+ */
+export function deriveShareKey(
+  blockKey: Pick<HolderKey, "seed">,
+  purpose: SharePurpose,
+): HolderKey {
+  assert(blockKey.seed.length === 32, "an Ed25519 seed is 32 bytes");
+  const seed = sha512Half(utf8(`smalti/share-key/${purpose}/v1\n`), blockKey.seed);
+  return { seed, publicKey: PublicKey(toHex(writeMultiple(scalarOfSeed(seed)))) };
+}
+
+/**
+ * Stands for a writer that has announced no share keys. Nobody can decrypt what is encrypted to it: it is the SHA-256 of
+ * "smalti/no-recipient/v1\n1", which encodes a point.
+ */
+export const noRecipient =
+  "daa4254c2cd3af05fed20d702217f648d778125745a410b6a8ba8b7ab42cee59" as PublicKey;
