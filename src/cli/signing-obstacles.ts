@@ -50,7 +50,11 @@ interface Release {
  * is no error, because administrators can still change the rule or replace the key.
  */
 export async function warnIfUnsignable({ trust, writers, plan, local }: Release): Promise<void> {
-  const rules = (await certifiedRules(trust, writers)).filter(
+  const all = await certifiedRules(trust, writers).catch((error: unknown) => {
+    note(`smalti: cannot check whether the writers can sign this release: ${String(error)}`);
+    return [];
+  });
+  const rules = all.filter(
     ({ rule }) => rule.tree === plan.tree && plan.changes.some(({ path }) => isCovered(rule, path)),
   );
   if (rules.length === 0) return;
