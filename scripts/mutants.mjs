@@ -235,7 +235,8 @@ const near = [
 ];
 
 /** Returns the first test that fails, if any. */
-async function byTests(file = "") {
+async function byTests(file = "", named = undefined) {
+  if (named !== undefined) return redOf([`dist/test/${named}.test.js`]);
   const all = ["core", "io"].flatMap((room) => unitFiles(`dist/test/${room}`));
   const played = unitFiles("dist/test/sim");
   const [, names] = near.find(([place]) => place.test(file)) ?? [undefined, []];
@@ -298,10 +299,12 @@ for (const [i, mutant] of chosen.entries()) {
   }
   if (!values.list) {
     const isWalked = values.by === "walk" || (values.by === "all" && mutant.by === "walk");
-    const isPlayed = !isWalked && values.by !== "near";
+    const isPlayed = !isWalked && values.by !== "near" && mutant.test === undefined;
     const seeds = isPlayed ? bySeeds(mutant.file) : null;
     const isTested = seeds === null && values.by !== "seeds";
-    const test = isTested ? await (isWalked ? byWalk() : byTests(mutant.file)) : undefined;
+    const test = isTested
+      ? await (isWalked ? byWalk() : byTests(mutant.file, mutant.test))
+      : undefined;
     const verdict =
       seeds !== null
         ? `seed ${seeds.at}: ${seeds.why}`

@@ -22,14 +22,14 @@ export const embargoMutants = [
   },
   {
     file: embargoes,
-    find: "return isDealt(sealed.dealt, holdersOf(configuration), about);",
+    find: "return isDealt(sealed.dealt, holdersOf(configuration, sealed.recipients), about);",
     put: "return true;",
     says: "embargo: nobody checks that the writers got shares",
   },
   {
     file: embargoes,
-    find: "const before = seal.to === epoch ? seal.dealt : new Map();",
-    put: "const before = new Map();",
+    find: "...resharedIn(seal, epoch, recipients), ",
+    put: "",
     says: "embargo: only the last share for the next writers is kept",
   },
   {

@@ -28,9 +28,9 @@ export const jointKeyMutants = [
     says: "joint key: a dealer may deal nothing",
   },
   {
-    file: joint,
-    find: "if (next.liars.has(place))",
-    put: "if (false)",
+    file: "core/mirror/sharing-v2.js",
+    find: "excludedIn(key, configuration.epoch).includes(this.#nodeKeyOf(message))",
+    put: "false",
     says: "joint key: a dealer that lied deals again",
   },
   {
@@ -47,14 +47,14 @@ export const jointKeyMutants = [
   },
   {
     file: joint,
-    find: "now === undefined || key.epoch !== this.#epoch",
-    put: "now === undefined",
+    find: "current === undefined || key.epoch !== this.#epoch",
+    put: "current === undefined",
     says: "joint key: old holders still sign",
   },
   {
-    file: joint,
-    find: "!isShareOf(says, now.coefficients, place)",
-    put: "false",
+    file: "core/mirror/sharing-v2.js",
+    find: " && isShareOf(says, source, place)",
+    put: "",
     says: "joint key: a holder hands over another share",
   },
   {

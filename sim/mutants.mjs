@@ -1,9 +1,11 @@
 // Bugs to plant: one line of the built safety code each. `file` below dist/src, `find` stands there exactly once.
+// `test` names the test file that must notice it, such as "core/dkg"; without it, seeds and then all tests are tried.
 import { broadcastMutants } from "./broadcast-mutants.mjs";
 import { durabilityMutants } from "./durability-mutants.mjs";
 import { embargoMutants } from "./embargo-mutants.mjs";
 import { jointKeyMutants } from "./joint-key-mutants.mjs";
 import { registerMutants } from "./register-mutants.mjs";
+import { shareMutants } from "./share-mutants.mjs";
 import { votingMutants } from "./voting-mutants.mjs";
 import { walkMutants } from "./walk-mutants.mjs";
 
@@ -16,6 +18,7 @@ export const mutants = [
   ...durabilityMutants,
   ...embargoMutants,
   ...jointKeyMutants,
+  ...shareMutants,
   // ── the rule ──
   {
     file: `${dag}/decide.js`,
@@ -1381,7 +1384,7 @@ export const mutants = [
   },
   {
     file: "core/committee/approve.js",
-    find: "configuration.administrators.find((key) => all.has(key))",
+    find: "?? administrators.find((key) => all.has(key))",
     put: "[...all][0]",
     says: "whoever names himself an administrator may propose",
   },

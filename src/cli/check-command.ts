@@ -8,7 +8,7 @@ import { pc } from "./colours.ts";
 import { type CommonOptions, clientOf, withOutput, withTrust } from "./context.ts";
 import { say, sayJson } from "./output.ts";
 import { natural } from "./reading.ts";
-import { embargoText, type Finding, secretFindings } from "./secret-findings.ts";
+import { embargoText, type Finding, isNote, secretFindings } from "./secret-findings.ts";
 import type { Sources } from "./secret-reports.ts";
 import {
   hopeOf,
@@ -58,8 +58,8 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   const servers = writers.flatMap(({ name, http }) => (silent.includes(name) ? [] : [http]));
   const files = await holdersOf(client, head, { servers, sample: options.sample });
   const findings = await lastingFindings({ network: trust.network, servers, enough: faults.f + 1 });
-  const notes = findings.filter(({ kind }) => kind === "uncertain").map(reasonOf);
-  problems.push(...findings.filter(({ kind }) => kind !== "uncertain").map(reasonOf));
+  const notes = findings.filter(isNote).map(reasonOf);
+  problems.push(...findings.filter((one) => !isNote(one)).map(reasonOf));
   problems.push(...files.flatMap((file) => lossOf(file, quorum)));
   if (silent.length <= faults.f + faults.c) problems.push(...(await stuckIn(waiting, trust)));
   problems.push(...(await obstructedIn(waiting, trust, findings)));

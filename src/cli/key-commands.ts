@@ -93,15 +93,19 @@ const formOption = (what: string): Option =>
 /** Time to wait until the writers have made a key, until it says for whom, and between two looks, milliseconds. */
 const [patienceMs, silentMs, pauseMs] = [720_000, 5000, 300];
 
-/** Refuses names that no new key can have. */
-async function checkNewName(name: string, options: CommonOptions): Promise<void> {
+/** Refuses names that no new key can have. `--allow-absent` also applies to a key that is not finished yet. */
+async function checkNewName(
+  name: string,
+  options: CommonOptions & { readonly allowAbsent?: true },
+): Promise<void> {
   if (!isPlainTreeName(name))
     throw new ConfigError(
       "USAGE",
       `${JSON.stringify(name)} is no name for a key: it has at most 64 letters of A–Z, digits, and . _ + -`,
     );
   const trust = await newestTrust(options);
-  if ((await rowsOf(options, trust)).some((row) => row.name === name))
+  const known = (await rowsOf(options, trust)).find((row) => row.name === name);
+  if (known !== undefined && (known.publicKey !== undefined || options.allowAbsent !== true))
     throw new ConfigError("USAGE", `there is a key ${name} already; see: smalti key ls`);
 }
 
@@ -181,7 +185,7 @@ async function sayMissing(
   const { waitsFor = [] } = (await rowsOf(options, trust)).find((row) => row.name === name) ?? {};
   if (waitsFor.length > 0)
     note(
-      `waiting for ${waitsFor.join(", ")} to confirm their shares; start or replace them. The writers go on if you end this command; see smalti key ls`,
+      `waiting for ${waitsFor.join(", ")} to confirm their shares: start or replace them, or run this command again with --allow-absent. The writers go on if you end it`,
     );
   return waitsFor;
 }

@@ -19,14 +19,18 @@ export interface Finding {
   readonly subject: string;
   /**
    * `not-received` and `unfinished` also describe the first seconds of an epoch or a key. `uncertain` is no problem: an
-   * exposure can be neither confirmed nor ruled out.
+   * exposure can be neither confirmed nor ruled out. Nor is `unconfirmed`: the key signs, but some writers are silent.
    */
-  readonly kind: "lost" | "not-received" | "unfinished" | "exposed" | "uncertain";
+  readonly kind: "lost" | "not-received" | "unfinished" | "exposed" | "uncertain" | "unconfirmed";
   readonly why: string;
   readonly next: string;
 }
 
-/** Time after which key generation should have ended even without some writers, milliseconds. */
+/** Whether a finding deserves a note, but breaks no promise. */
+export const isNote = ({ kind }: Finding): boolean =>
+  kind === "uncertain" || kind === "unconfirmed";
+
+/** Time after which key generation should have ended, milliseconds. */
 const generationMs = 900_000;
 
 /** How to replace a key. */
@@ -96,7 +100,21 @@ function unfinished(reports: Reports<KeyRow>, network: Network): readonly Unname
     {
       kind: "unfinished",
       why: `the generation of key ${reports.rows[0].name} does not finish${waits}`,
-      next: "start or replace the writers that are down (smalti status); a new epoch restarts the generation: smalti member rotate-keys --sign-with FILE",
+      next: `start or replace the writers that are down (smalti status); if a quorum is up, finish without the others: smalti key create ${reports.rows[0].name} --allow-absent --sign-with FILE`,
+    },
+  ];
+}
+
+function unconfirmed(reports: Reports<KeyRow>, { writers }: Network): readonly Unnamed[] {
+  const silent = writers
+    .map(({ name }) => name)
+    .filter((name) => isConfirmed(reports, (row) => row.unconfirmed?.includes(name) === true));
+  if (silent.length === 0) return [];
+  return [
+    {
+      kind: "unconfirmed",
+      why: `key ${reports.rows[0].name} signs, but its shares are not confirmed by ${silent.join(", ")}`,
+      next: "start or replace these writers; until then, keep the writers of earlier epochs that still hold a *.share file",
     },
   ];
 }
@@ -105,7 +123,8 @@ function keyCustody(reports: Reports<KeyRow>, network: Network): readonly Unname
   const { name, publicKey } = reports.rows[0];
   if (publicKey === undefined) return unfinished(reports, network);
   // Hosts that lag still name the holders before.
-  if (isConfirmed(reports, ({ epoch }) => epoch >= network.epoch)) return [];
+  if (isConfirmed(reports, ({ epoch }) => epoch >= network.epoch))
+    return unconfirmed(reports, network);
   const epoch = confirmedRow(reports, (row) => row.epoch)?.epoch;
   if (epoch === undefined) return [];
   const [holders, cure] = [holdersText(network, epoch), keyCure(name, publicKey)];

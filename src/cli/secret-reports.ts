@@ -13,6 +13,7 @@ const keySchema = v.object({
   publicKey: v.optional(v.custom<PublicKey>(isPublicKey)),
   epoch: natural,
   waitsFor: v.optional(v.pipe(v.array(v.string()), v.maxLength(limits.committeeWritersMax))),
+  unconfirmed: v.optional(v.pipe(v.array(v.string()), v.maxLength(limits.committeeWritersMax))),
   requestedMs: v.optional(natural),
   exposure: v.optional(v.string()),
 });

@@ -121,6 +121,8 @@ describe("a blame message", () => {
     const [key] = writerOf(world, 1).keys.values();
     const holder = { place: 2, key: defined(key, "key"), about: aboutDealing(own, own.says.to) };
     assert.ok(blame(own.says, holder, randomBytes));
+    const otherContext = { ...holder, about: aboutDealing(other, other.says.to) };
+    assert.equal(blame(own.says, otherContext, randomBytes), undefined);
     const { encryption, ...unproven } = own.says;
     const swapped = <T>([a, b, ...rest]: readonly T[]) => [b as T, a as T, ...rest];
     for (const dealt of [
@@ -232,6 +234,22 @@ describe("a writer that is away", () => {
     world.talk();
     liar.lie = silent;
     assert.ok(world.sign(name, "without the liar"));
+  });
+});
+
+describe("a key that waits for a silent writer", () => {
+  it("is finished once administrators allow that, and is not begun again", () => {
+    const world = new JointWorld(4, 1, { silent: [0] });
+    writerOf(world, 0).lie = silent;
+    world.change({ kind: "joint-key", name });
+    world.talk();
+    const { by, publicKey } = keyOf(world);
+    assert.equal(publicKey, undefined);
+    world.change({ kind: "joint-key", name, allowsAbsent: true });
+    world.talk();
+    assert.ok(keyOf(world).by === by && world.sign(name, "text"));
+    const again = world.change({ kind: "joint-key", name, allowsAbsent: true });
+    assert.ok(again.some((event) => event.type === "finished" && event.outcome === "refused"));
   });
 });
 

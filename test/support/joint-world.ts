@@ -158,6 +158,7 @@ export class JointWorld {
         writers: writers.map(({ member }) => member),
         administrators: [this.administrator.publicKey],
         publishers: [{ key: this.publisher.publicKey, name: "p", trees: ["*"] }],
+        embargoes: true,
         jointKeys: true,
         protocol,
       },

@@ -22,6 +22,7 @@ import type { Log } from "../telemetry/index.ts";
 import { freshKeys } from "./epoch-keys.ts";
 import { storeHops } from "./hops.ts";
 import { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
+import { OncePerCommit } from "./once-per-commit.ts";
 import { OrderClock } from "./order-clock.ts";
 
 /** Interval at which a writer orders `timeUp` after the time limit, until the epoch ends, milliseconds. */
@@ -53,6 +54,7 @@ export class EpochEnd implements Service {
   readonly #directory: string;
   readonly #config: ReturnType<typeof mirrorConfigOf>;
   readonly #clock: OrderClock;
+  readonly #submissions = new OncePerCommit();
   readonly #stop = new AbortController();
   /** Order time of the decision to end the epoch for which fresh keys were announced, milliseconds. */
   #announcedMs: number | undefined;
@@ -130,24 +132,27 @@ export class EpochEnd implements Service {
    * a message is ordered after it.
    */
   async #endInTime(endingMs: number): Promise<void> {
-    const { epoch } = this.#parts.network;
     const isEnding = (): boolean => {
       const { membership } = this.#writer.state;
       return membership.endingMs === endingMs && membership.next === undefined;
     };
     await this.#pause(limits.epochEndingMs);
     while (isEnding() && !this.#stop.signal.aborted) {
-      this.#writer.submit(messageKinds.timeUp, encodeTimeUp(epoch));
+      this.#submitTimeUp();
       await this.#pause(timeUpEveryMs);
     }
   }
 
   /** Ends an epoch whose time is up. In a quiet network the order's clock stands still until a message is ordered. */
   #endByTime(): void {
-    const { epoch } = this.#parts.network;
     const tsMs = this.#clock.read(this.#writer.state.tsMs);
-    if (endsAt(this.#writer.state, { config: this.#config, tsMs }))
-      this.#writer.submit(messageKinds.timeUp, encodeTimeUp(epoch));
+    if (endsAt(this.#writer.state, { config: this.#config, tsMs })) this.#submitTimeUp();
+  }
+
+  #submitTimeUp(): void {
+    const wire = encodeTimeUp(this.#parts.network.epoch);
+    const submit = (): boolean => this.#writer.order(messageKinds.timeUp, wire).ok;
+    this.#submissions.submit("time", this.#writer.state.commit.index, submit);
   }
 
   #pause(ms: number): Promise<void> {

@@ -56,6 +56,9 @@ export class JointKeys {
   /** Begins a key. `brought`: its owner has it already, and deals it. Faults: BAD_CHANGE. */
   begin(by: Digest, change: Extract<CommitteeChange, { kind: "joint-key" }>): Result<void> {
     const { name, brought, allowsAbsent } = change;
+    const unfinished = this.#ledger.state.jointKeys.get(name);
+    if (allowsAbsent && brought === undefined && unfinished?.round === 0)
+      return ok(this.#allowAbsent(name, unfinished));
     const fault = this.#faultOf(name);
     if (fault !== undefined) return fail("BAD_CHANGE", fault);
     const { tsMs } = this.#ledger.state;
@@ -74,6 +77,12 @@ export class JointKeys {
     const dkg = allowsAbsent === undefined ? {} : { dkg: { allowsAbsent, excluded: [], epoch } };
     this.#records.setKey(name, { ...key, certificate: undefined, number: brought?.number, ...dkg });
     return ok(undefined);
+  }
+
+  /** Lets a key that still waits for absent writers finish without them. */
+  #allowAbsent(name: string, key: JointKey): undefined {
+    const dkg = { excluded: [], epoch: this.#epoch, ...key.dkg, allowsAbsent: true };
+    this.#records.setKey(name, { ...key, dkg });
   }
 
   /** Whether an imported key has rights already. They would be lost. */
