@@ -1,11 +1,11 @@
 import { writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
-import { homeOf, loadGenesis } from "../app/config/index.ts";
+import { homeOf, loadGenesis, memberFault } from "../app/config/index.ts";
 import { ConfigError, formatJoinRequest, parseJoinRequest } from "../app/genesis/index.ts";
 import { type Agreed, holdCeremony } from "../app/setup/index.ts";
 import { type SignedValue, valueBytesMax } from "../core/agreement/index.ts";
-import { CodedError, toBase64 } from "../core/base/index.ts";
+import { CodedError, protocolVersions, toBase64 } from "../core/base/index.ts";
 import {
   addressFault,
   isJoinRequestSigned,
@@ -60,8 +60,12 @@ async function agree(options: AgreeFlags): Promise<void> {
   const { embargoes = false, jointKeys = false } = options;
   const administrators = (options.administrator ?? []).map(publicKeyIn).sort();
   const verifier = new Ed25519Verifier();
+  const { protocol } = options;
+  const plan = { name, administrators, threshold, consensus, rule, epoch };
+  // Earlier releases compare and sign this plan too, so version 1 keeps their form. Later versions ignore both flags.
+  const rules = protocol === protocolVersions.oldest ? { embargoes, jointKeys } : { protocol };
   const agreed = await holdCeremony({
-    plan: { name, administrators, threshold, consensus, rule, epoch, embargoes, jointKeys },
+    plan: { ...plan, ...rules },
     ...{ signer: keys.node, verifier },
     ...ceremonyOf(options, entry.nodeKey),
     // Only who has all three keys can name them, and only for this ceremony.
@@ -139,7 +143,7 @@ function entryOf(
     if (member.nodeKey !== key || !isJoinRequestSigned(ceremony, request, verifier))
       return "sent an entry that its keys did not sign";
     refuseUnreachable(member.name, member.http, member.address);
-    const fault = addressFault(member);
+    const fault = addressFault(member) ?? memberFault(member);
     return fault === undefined ? member : `has a wrong address: ${fault}`;
   } catch (error) {
     return `sent no valid entry: ${error instanceof Error ? error.message : String(error)}`;

@@ -26,6 +26,7 @@ import { byId } from "./by-id.ts";
 import { type CommonOptions, keyOf, serversOf, trustOf, withOutput, withTrust } from "./context.ts";
 import { newestReport, readEpochReport } from "./epoch-answer.ts";
 import { note, say, sayJson } from "./output.ts";
+import { plannedUpgradeText } from "./protocol-text.ts";
 import { publicKeyIn } from "./public-key.ts";
 
 /** Options of verbs that administrators sign. */
@@ -58,7 +59,8 @@ export async function epochReport(options: CommonOptions, trust: EpochTrust): Pr
   return newestReport(reports, trust.network.faults.f) ?? (await askAny(servers, reportOf)).answer;
 }
 
-async function reportOf(server: string, signal: AbortSignal): Promise<EpochReport> {
+/** Requests the epoch report of one server. */
+export async function reportOf(server: string, signal: AbortSignal): Promise<EpochReport> {
   const options = { patienceMs: 5000, signal };
   const report = readEpochReport(await askJson(`${server}/.smalti/epoch.json`, options));
   if (report !== undefined) return report;
@@ -120,7 +122,7 @@ async function propose(
 /** Adds signatures to a change that another administrator proposed. */
 export async function signProposedChange(text: string, options: DeciderOptions): Promise<void> {
   const trust = await newestTrust(options);
-  const keys = await signersOf(options);
+  const keys = await deciderKeys(options, trust);
   const { proposals } = await epochReport(options, trust);
   const chosen = byId(proposals, text, {
     idOf: ({ id }) => id,
@@ -152,6 +154,17 @@ export async function signersOf(options: DeciderOptions): Promise<readonly Loade
   const { signWith } = options;
   if (signWith === undefined) return [await keyOf(options, "administrator")];
   return Promise.all(signWith.map((file) => loadKeyFile(file, "administrator")));
+}
+
+/** Loads the keys that decide an upgrade: those of administrators, or node keys of writers in a network without any. */
+export async function deciderKeys(
+  options: DeciderOptions,
+  { network }: EpochTrust,
+): Promise<readonly LoadedKey[]> {
+  if (network.configuration.administrators.length > 0) return signersOf(options);
+  const { signWith } = options;
+  if (signWith === undefined) return [await keyOf(options, "node")];
+  return Promise.all(signWith.map((file) => loadKeyFile(file, "node")));
 }
 
 interface Submission {
@@ -202,8 +215,8 @@ async function order(signed: SignedChange, { trust, options }: Submission): Prom
       continue;
     }
     if (options.output !== "json") say(`${id.slice(0, 16)}  ${outcome.text}`);
-    if (outcome.state === "decided" && signed.record.change.kind === "end-epoch")
-      await nextEpoch(epoch, options);
+    if (outcome.state === "decided")
+      await followUp(signed.record.change, { trust, options }, epoch);
     if (options.output === "json") sayJson({ id, ...outcome });
     return outcome.state === "decided";
   }
@@ -228,6 +241,19 @@ function inTurn(
     [turn, lastMs] = [turn + 1, Date.now()];
     await submitTo(next).catch(() => undefined);
   };
+}
+
+/** Waits for the next epoch if a decided change ends this one, or says when an upgrade takes effect. */
+async function followUp(
+  change: CommitteeChange,
+  { trust, options }: Submission,
+  epoch: number,
+): Promise<void> {
+  const { administrators } = trust.network.configuration;
+  if (change.kind === "upgrade" && administrators.length > 0)
+    note(plannedUpgradeText(change.version));
+  else if (change.kind === "upgrade" || change.kind === "end-epoch")
+    await nextEpoch(epoch, options);
 }
 
 /** Waits until the next epoch has begun: commands that follow expect its writers. */

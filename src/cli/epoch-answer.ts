@@ -20,6 +20,13 @@ const configuration = v.object({
   lengthMs: count,
 });
 
+/** The protocol versions in a status or an epoch report. */
+export const protocolSchema = v.object({
+  version: count,
+  supported: count,
+  planned: v.optional(count),
+});
+
 const schema = v.object({
   version: v.literal(1),
   host: text,
@@ -38,6 +45,7 @@ const schema = v.object({
   joining: v.array(v.object({ name: text, key, isReady: v.boolean() })),
   convictedKept: keys,
   isEnding: v.boolean(),
+  protocol: v.optional(protocolSchema),
   announced: keys,
   erased: keys,
   warnings: v.array(text),
@@ -61,7 +69,8 @@ const decided = ({ configuration, planned, proposals }: EpochReport): string =>
   JSON.stringify([configuration, planned, proposals]);
 
 /** All of a report but for who made it, and when. Hosts agree on it while nothing happens. */
-const whole = ({ host: _, nowMs: __, ...rest }: EpochReport): string => JSON.stringify(rest);
+const whole = ({ host: _, nowMs: __, protocol, ...rest }: EpochReport): string =>
+  JSON.stringify([rest, protocol?.version ?? 1, protocol?.planned]);
 
 /**
  * Returns a report that is as new as that of an honest host, among those on which more than `f` hosts agree, or else on

@@ -1,10 +1,19 @@
 import { join } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
-import { homeOf, lieKinds, loadConfig, loadGenesis, version } from "../app/config/index.ts";
+import {
+  homeOf,
+  lieKinds,
+  loadConfig,
+  loadGenesis,
+  refuseUnreadableGenesis,
+  unreadablePart,
+  version,
+} from "../app/config/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
 import type { Outside } from "../app/node/index.ts";
 import { createTestnet, type Lie } from "../app/setup/index.ts";
 import { limits } from "../core/base/index.ts";
+import type { Network } from "../core/committee/index.ts";
 import { loadKeyFile } from "../io/files/index.ts";
 import { optimiseLaterIn } from "./cold-code.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "./context.ts";
@@ -13,10 +22,11 @@ import { steerHeapGrowth } from "./heap-growth.ts";
 import { initCommands } from "./init-commands.ts";
 import { keysCommands } from "./keys-commands.ts";
 import { exitCodeOf, exitCodes, note, say, sayJson, sayTable } from "./output.ts";
+import { withRules } from "./protocol-flag.ts";
 import { natural } from "./reading.ts";
 import { statusCommand } from "./status-command.ts";
 import { warnIfWeak } from "./weak-committee.ts";
-import { refuseUnreachable, ruleOf, warnOfUnreadable } from "./write-genesis.ts";
+import { refuseUnreachable, ruleOf } from "./write-genesis.ts";
 
 function writersFlag(text: string): number {
   const count = natural(text);
@@ -49,8 +59,7 @@ export function hostCommands(program: Command): void {
 }
 
 function testnetCommand(program: Command): void {
-  program
-    .command("testnet")
+  withRules(program.command("testnet"))
     .description("create a whole network on this machine: homes, keys, genesis")
     .option("--writers <n>", "number of writers (4 tolerate one that lies)", writersFlag, 4)
     .option("--readers <n>", "number of readers", natural, 2)
@@ -70,9 +79,9 @@ function testnetCommand(program: Command): void {
         directory: options.directory,
         writers: options.writers,
         readers: options.readers,
-        // All hosts of a test network run this release.
-        embargoes: true,
-        jointKeys: true,
+        protocol: options.protocol,
+        embargoes: options.embargoes === true,
+        jointKeys: options.jointKeys === true,
         liars: new Map((options.byzantine ?? []).flatMap((text) => text.split(",")).map(liarOf)),
         ...(options.firstPort === undefined ? {} : { firstPort: options.firstPort }),
         ...(options.consensus === undefined ? {} : { consensus: options.consensus }),
@@ -94,6 +103,9 @@ interface TestnetFlags {
   readonly writers: number;
   readonly readers: number;
   readonly directory: string;
+  readonly protocol: number;
+  readonly embargoes?: true;
+  readonly jointKeys?: true;
   readonly firstPort?: number;
   readonly rule?: string;
   readonly consensus?: string;
@@ -160,14 +172,20 @@ function configCommands(program: Command): void {
     const network = await loadGenesis(home.genesisFile);
     for (const { name, http, address } of network.genesis.writers)
       refuseUnreachable(name, http, address);
-    warnOfUnreadable(network.genesis);
     const { publicKey } = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
     if (checked.role === "writer" || checked.blobs.s3 !== undefined) {
-      const { blobsOf, checkFirstRole, checkRoleKeys } = await import("../app/node/index.ts");
+      const { blobsOf, checkFirstRole, checkRoleKeys, isFounding } = await import(
+        "../app/node/index.ts"
+      );
+      refuseUnreadableGenesis(network, {
+        source: home.genesisFile,
+        isFounding: await isFounding(home, { network, nodeKey: publicKey }),
+      });
       await checkFirstRole(home, { role: checked.role, network, nodeKey: publicKey });
       if (checked.role === "writer") await checkRoleKeys(home.keysDirectory);
       await blobsOf(checked, home, publicKey);
     }
+    warnOfUnreadable(network);
     const facts = {
       ok: true,
       role: checked.role,
@@ -184,4 +202,13 @@ function configCommands(program: Command): void {
   withOutput(
     withHome(config.command("show").description("show the configuration with all defaults")),
   ).action(async (options: CommonOptions) => sayJson(await loadConfig(homeDirectory(options))));
+}
+
+/** Warns of a genesis that an earlier release accepted. That of a running network cannot change. */
+function warnOfUnreadable(network: Network): void {
+  const fault = unreadablePart(network);
+  if (fault === undefined) return;
+  note(
+    `${fault}; correct the genesis if the network is new; if it is running, replace the entry before any restart or end of an epoch: smalti publisher grant, smalti member describe`,
+  );
 }

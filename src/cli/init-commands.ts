@@ -7,6 +7,7 @@ import {
   homeOf,
   isAnyAddress,
   loadGenesis,
+  refuseUnreadableGenesis,
   splitEndpoint,
 } from "../app/config/index.ts";
 import { ConfigError, formatJoinRequest, parseGenesis } from "../app/genesis/index.ts";
@@ -104,7 +105,10 @@ async function initJoining(options: InitFlags, url: string): Promise<void> {
   const home = homeOf(homeDirectory(options));
   const genesisText =
     options.genesis === undefined ? await genesisFrom(from) : await readSaved(options.genesis);
-  const { group } = parseGenesis(genesisText, options.genesis ?? from);
+  const source = options.genesis ?? from;
+  const network = parseGenesis(genesisText, source);
+  refuseUnreadableGenesis(network, { source, isFounding: false });
+  const { group } = network;
   const external = options.external === undefined ? {} : { external: at.http };
   const identity = await createHome(home.directory, {
     ...{ version: 1, moniker, role: "writer", net: { listen: net } },
@@ -149,7 +153,11 @@ async function init(options: InitFlags): Promise<void> {
     throw new ConfigError("USAGE", `--role takes writer or reader, not ${role}`);
   const at = reachedAt(options);
   const home = homeOf(homeDirectory(options));
-  if (options.genesis !== undefined) warnIfWeak((await loadGenesis(options.genesis)).faults);
+  if (options.genesis !== undefined) {
+    const network = await loadGenesis(options.genesis);
+    refuseUnreadableGenesis(network, { source: options.genesis, isFounding: true });
+    warnIfWeak(network.faults);
+  }
   const links = role === "writer" ? { net: { listen: net } } : {};
   const external = options.external === undefined ? {} : { external: at.http };
   const http = { listen, ...external };

@@ -29,6 +29,7 @@ import { type CommonOptions, lengthFlag, withOutput, withTrust } from "./context
 import { requestIn } from "./join-request.ts";
 import { note, say, sayJson, sayTable } from "./output.ts";
 import { refoundCommand } from "./refound-commands.ts";
+import { protocolOverview, upgradeCommand } from "./upgrade-command.ts";
 
 /** Verbs for the committee and its epochs: `member`, `epoch`. */
 export function memberCommands(program: Command): void {
@@ -250,6 +251,7 @@ function epochCommands(program: Command): void {
     .option("--consensus <name>", "consensus algorithm (default: the current one)")
     .option("--parameters <json>", "its parameters; for the dag: rule, leadersPerRound")
     .action(changeRule);
+  upgradeCommand(epoch);
   refoundCommand(epoch);
   withSigners(
     epoch
@@ -345,7 +347,8 @@ async function changeAdministrators(
 async function showEpoch(options: CommonOptions): Promise<void> {
   const trust = await newestTrust(options);
   const report = await epochReport(options, trust);
-  if (options.output === "json") return sayJson(report);
+  const { lines, notReady } = await protocolOverview(report, trust, options);
+  if (options.output === "json") return sayJson({ ...report, notReady });
   const { configuration, sinceMs, sinceSize, announced, isEnding } = report;
   const { epoch, faults, members } = configuration;
   const quorum = quorumOf(faults);
@@ -360,6 +363,7 @@ async function showEpoch(options: CommonOptions): Promise<void> {
       `it is ending: ${announced.length} of ${members.length} writers have announced their next keys`,
     );
   say(windowText(report, quorum));
+  for (const line of lines) say(line);
 }
 
 /** Describes the current window of vulnerability (docs/concepts/epochs.md). */

@@ -1,8 +1,5 @@
 import { type Command, Option } from "commander";
-import * as v from "valibot";
-import type { Trust } from "../app/client/index.ts";
 import { ConfigError } from "../app/genesis/index.ts";
-import { askJson } from "../app/http/index.ts";
 import { pollMirrors } from "../app/registers/index.ts";
 import {
   gridSystem,
@@ -14,6 +11,7 @@ import {
 } from "../core/quorum/index.ts";
 import { newestTrust } from "./change.ts";
 import { type CommonOptions, serversOf, withOutput, withTrust } from "./context.ts";
+import { listedMirrors } from "./listed-mirrors.ts";
 import { say, sayJson, sayTable } from "./output.ts";
 import { natural } from "./reading.ts";
 
@@ -111,25 +109,6 @@ function show(options: ShowOptions): void {
       `${(100 * availability).toFixed(4)} %`,
     ]),
   );
-}
-
-const mirrorsSchema = v.object({ mirrors: v.array(v.object({ url: v.string() })) });
-
-/** Returns the mirrors that more writers list than may lie. One server alone could invent a majority of them. */
-async function listedMirrors({ network }: Trust): Promise<readonly string[]> {
-  const answers = await Promise.allSettled(
-    network.writers.map(({ http }) =>
-      askJson<unknown>(`${http}/.smalti/mirrors.json`, { patienceMs: 3000 }),
-    ),
-  );
-  const counts = new Map<string, number>();
-  for (const answer of answers) {
-    const read = v.safeParse(mirrorsSchema, answer.status === "fulfilled" ? answer.value : {});
-    const urls = new Set(read.success ? read.output.mirrors.map(({ url }) => url) : []);
-    for (const url of urls) counts.set(url, (counts.get(url) ?? 0) + 1);
-  }
-  const { f } = network.configuration.faults;
-  return [...counts].flatMap(([url, count]) => (count > f ? [url] : []));
 }
 
 async function poll(options: CommonOptions): Promise<void> {

@@ -20,6 +20,7 @@ import {
 } from "./context.ts";
 import { exitCodes, note, say, sayJson, sayTable } from "./output.ts";
 import { drawOverlay, seeHosts } from "./overlay-view.ts";
+import { protocolIn, protocolLines, targetVersion } from "./protocol-text.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
 /** `smalti status`: the state of several hosts side by side. */
@@ -65,6 +66,7 @@ async function showHosts(
       sayJson(rows.map(({ server, status, error }) => ({ ...(status ?? { error }), server })));
     else {
       showStatus(rows, watch);
+      showProtocol(rows);
       warnOfNewest(rows);
     }
     if (!watch) {
@@ -224,6 +226,23 @@ function showStatus(rows: readonly StatusRow[], isWatch: boolean): void {
       ];
     }),
   );
+}
+
+/** Shows the protocol version of the host that is furthest ahead, and the hosts that are not ready for the next one. */
+function showProtocol(rows: readonly StatusRow[]): void {
+  const known = rows.flatMap(({ status }) => status ?? []);
+  const aware = known.filter(({ protocol }) => protocol !== undefined);
+  const [newest = known[0]] = aware.toSorted((a, b) => b.commit - a.commit);
+  if (newest === undefined) return;
+  const protocol = protocolIn(newest);
+  const target = targetVersion(protocol);
+  const notReady = rows.flatMap(({ server, status }) => {
+    if (status === undefined) return target > protocol.version ? [`${server} (no response)`] : [];
+    return protocolIn(status).supported < target
+      ? [`${status.moniker} (release ${status.version})`]
+      : [];
+  });
+  for (const line of protocolLines(protocol, notReady)) say(line);
 }
 
 /** Warns if the committee of the newest epoch that a host is in tolerates no liar. */

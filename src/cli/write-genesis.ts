@@ -4,18 +4,19 @@ import { type Command, Option } from "commander";
 import { isAnyAddress, loadGenesis, splitEndpoint } from "../app/config/index.ts";
 import { ConfigError, consensusOf, parseWriterEntry } from "../app/genesis/index.ts";
 import { checkedGenesis, initialRules } from "../app/setup/index.ts";
-import { jsonPart, limits } from "../core/base/index.ts";
-import type { Genesis, Member } from "../core/committee/index.ts";
+import { jsonPart } from "../core/base/index.ts";
+import type { Member } from "../core/committee/index.ts";
 import type { RuleName } from "../core/dag/index.ts";
 import { readSaved } from "../io/files/index.ts";
 import { lengthFlag } from "./context.ts";
 import { note, say } from "./output.ts";
+import { withRules } from "./protocol-flag.ts";
 import { publicKeyIn } from "./public-key.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
 /** Adds the options that say what kind of network begins. */
 export function withGenesis(command: Command): Command {
-  return command
+  return withRules(command)
     .requiredOption("--name <name>", "name of the network")
     .option(
       "--administrator <key...>",
@@ -34,14 +35,6 @@ export function withGenesis(command: Command): Command {
         // Writers change their keys at the end of an epoch, and new hosts start from the state there.
         .default(lengthFlag("7d"), "7d"),
     )
-    .option(
-      "--embargoes",
-      "take releases under embargo from the beginning, not only from 2027-03-01 on; hosts and clients of older releases cannot read such a genesis",
-    )
-    .option(
-      "--joint-keys",
-      "let the writers hold keys together from the beginning, not only from 2027-03-01 on; the same holds for older releases",
-    )
     .option("--out <file>", "file to write", "genesis.json");
 }
 
@@ -53,6 +46,7 @@ export interface GenesisFlags {
   readonly rule?: string;
   readonly threshold?: number;
   readonly epoch: number;
+  readonly protocol: number;
   readonly embargoes?: true;
   readonly jointKeys?: true;
   readonly out: string;
@@ -105,33 +99,12 @@ export async function writeGenesis(
 
 /** Throws GENESIS_ADDRESS if the addresses of a writer are ones that others cannot reach. */
 export function refuseUnreachable(name: string, http: string, address: string): void {
-  // Hosts could not read the configuration of the next epoch, which has both.
-  if ([http, address].some((one) => one.length > limits.hostAddressMax || one.startsWith("\uFEFF")))
-    throw new ConfigError(
-      "GENESIS_ADDRESS",
-      `an address of the writer ${name} has more than ${limits.hostAddressMax} characters, or begins with a byte order mark; correct its entry (smalti init --external, --net-external)`,
-    );
   const isHttp = !/\s/.test(http) && URL.canParse(http) && !isAnyAddress(new URL(http).hostname);
   if (isHttp && !isAnyAddress(splitEndpoint(address).host)) return;
   throw new ConfigError(
     "GENESIS_ADDRESS",
     `others cannot reach the writer ${name} at ${JSON.stringify(http)} and ${address}; put addresses that they can reach into its entry (smalti init --external, --net-external)`,
   );
-}
-
-/**
- * Warns of publishers that hosts could not read back from their state. It is no error: a later grant replaces such an
- * entry, and the genesis of a network that runs cannot be changed.
- */
-export function warnOfUnreadable({ publishers }: Genesis): void {
-  for (const { key, name, trees, perHour = 0 } of publishers)
-    if (
-      [name, ...trees].some((text) => text.startsWith("\uFEFF")) ||
-      !Number.isSafeInteger(perHour)
-    )
-      note(
-        `hosts cannot restart with the entry of the publisher ${key} in the genesis: its name or a pattern begins with a byte order mark, or its perHour is too large; correct the genesis if the network is new; if it is running, replace the entry with smalti publisher grant before any restart`,
-      );
 }
 
 /** Parses the name of a commit rule. Throws USAGE. */

@@ -133,22 +133,26 @@ describe("appended messages are ordered once", () => {
     assert.ok(take("early", most + 3, 0), "early was forgotten, so its number 0 is new");
   });
 
-  test("no record is ordered again after its client was forgotten", () => {
-    const numberAt = (tsMs: number): number => tsMs * numbersPerMs;
-    state = { ...state, tsMs: flagDays.forgottenNumbersMs };
-    // In a quiet network, the order is behind the clocks.
-    const first = wireOf(numberAt(state.tsMs + 30_000));
-    assert.deepEqual(run([first]), ["0+1"]);
-    // Somebody makes keys until one of them takes this client's slot.
-    state = { ...state, appends: limits.appendersMax, tsMs: state.tsMs + 60_000 };
-    assert.deepEqual(run([wireOf(1, ["m"], signer("made up"))]), ["1+1"]);
-    assert.equal(data.get(stateKeys.appender(client.publicKey)), undefined, "it is forgotten");
-    assert.deepEqual(run([first]), ["none"]);
-    const later = numberAt(state.tsMs);
-    assert.deepEqual(run([wireOf(later), wireOf(later, ["m"], signer("new"))]), ["2+1", "3+1"]);
-    assert.deepEqual(run([first, wireOf(later + 1)]), ["none", "4+1"], "its client is back");
-    const decoded = decodeState(encodeState(state));
-    assert.deepEqual(decoded.ok && decoded.value.forgottenMs, state.forgottenMs);
-    assert.ok(state.forgottenMs > flagDays.forgottenNumbersMs);
-  });
+  for (const rules of [
+    { protocol: 1, tsMs: flagDays.forgottenNumbersMs },
+    { protocol: 2, tsMs: flagDays.forgottenNumbersMs - 86_400_000 },
+  ])
+    test(`no record is ordered again after its client was forgotten, at version ${rules.protocol}`, () => {
+      const numberAt = (tsMs: number): number => tsMs * numbersPerMs;
+      state = { ...state, ...rules };
+      // In a quiet network, the order is behind the clocks.
+      const first = wireOf(numberAt(state.tsMs + 30_000));
+      assert.deepEqual(run([first]), ["0+1"]);
+      // Somebody makes keys until one of them takes this client's slot.
+      state = { ...state, appends: limits.appendersMax, tsMs: state.tsMs + 60_000 };
+      assert.deepEqual(run([wireOf(1, ["m"], signer("made up"))]), ["1+1"]);
+      assert.equal(data.get(stateKeys.appender(client.publicKey)), undefined, "it is forgotten");
+      assert.deepEqual(run([first]), ["none"]);
+      const later = numberAt(state.tsMs);
+      assert.deepEqual(run([wireOf(later), wireOf(later, ["m"], signer("new"))]), ["2+1", "3+1"]);
+      assert.deepEqual(run([first, wireOf(later + 1)]), ["none", "4+1"], "its client is back");
+      const decoded = decodeState(encodeState(state));
+      assert.deepEqual(decoded.ok && decoded.value.forgottenMs, state.forgottenMs);
+      assert.ok(state.forgottenMs > rules.tsMs);
+    });
 });

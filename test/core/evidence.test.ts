@@ -289,7 +289,7 @@ test("an answer from before a refounding convicts nobody, where the heights were
   const after: Network = { ...network, epoch: 1, parent: { network, at } };
   const verdictOn = (
     [height, knows]: readonly [7 | 8, number?],
-    { in: of = after, orderedMs = Number.POSITIVE_INFINITY } = {},
+    { in: of = after, orderedMs = Number.POSITIVE_INFINITY, protocol = 1 } = {},
   ) => {
     const known = knows === undefined ? {} : { refounded: knows };
     const receipt = served(cast, { height, content: digestOf("a lie"), ...known });
@@ -298,7 +298,7 @@ test("an answer from before a refounding convicts nobody, where the heights were
     const said = judge(wire, {
       network: after,
       verifier,
-      ordered: { protocol: 1, tsMs: orderedMs },
+      ordered: { protocol, tsMs: orderedMs },
     });
     return said.ok ? "convicted" : said.error.code;
   };
@@ -311,6 +311,7 @@ test("an answer from before a refounding convicts nobody, where the heights were
   assert.equal(verdictOn([8], { orderedMs }), "REFOUNDED");
   const before = { orderedMs: orderedMs - 1 };
   assert.equal(verdictOn([8], before), "convicted", "older releases execute it so");
+  assert.equal(verdictOn([8], { ...before, protocol: 2 }), "REFOUNDED", "version 2 has no date");
 });
 
 describe("valid evidence with changed bytes", () => {

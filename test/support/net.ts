@@ -32,7 +32,13 @@ export interface Ran {
 /** Runs `smalti …` until it exits. */
 export function smalti(
   args: readonly string[],
-  options: { readonly home?: string; readonly cwd?: string; readonly killAfterMs?: number } = {},
+  options: {
+    readonly home?: string;
+    readonly cwd?: string;
+    readonly killAfterMs?: number;
+    /** The command line of another release. */
+    readonly program?: string;
+  } = {},
 ): Promise<Ran> {
   const env = {
     ...process.env,
@@ -43,7 +49,7 @@ export function smalti(
   return new Promise((resolve) => {
     execFile(
       process.execPath,
-      [main, ...args],
+      [options.program ?? main, ...args],
       {
         ...{ env, cwd: options.cwd, maxBuffer: 1 << 26 },
         ...{ timeout: options.killAfterMs ?? 0, killSignal: "SIGKILL" },

@@ -170,11 +170,12 @@ describe("common mistakes, and their error messages", () => {
       const publishers = [{ ...genesis.publishers[0], ...odd }];
       await writeFile(
         join(home, "config", "genesis.json"),
+        // Without its last publisher, the genesis is of protocol version 1.
         JSON.stringify({ ...genesis, publishers }),
       );
       const { code, stderr } = await net.run("config", "validate", "--home", home);
       assert.equal(code, 0, stderr);
-      return /hosts cannot restart/.test(stderr);
+      return /hosts could not read back/.test(stderr);
     };
     assert.ok(!(await isWarnedOf({ name: "p\uFEFF", perHour: Number.MAX_SAFE_INTEGER })));
     for (const odd of [{ name: "\uFEFFp" }, { trees: ["a", "\uFEFFb"] }, { perHour: 2 ** 53 }])

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EpochTrust } from "../../src/app/client/index.ts";
 import type { EpochReport } from "../../src/app/gateway/index.ts";
-import { limits, type Prng } from "../../src/core/base/index.ts";
+import { limits, type Prng, protocolVersions } from "../../src/core/base/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import { until } from "../support/until.ts";
 import type { Operation } from "./operation.ts";
@@ -256,6 +256,20 @@ export const members = {
     run: async (world) => {
       const { administrators } = world.model;
       await world.type("epoch", "length", "2m", "--sign-with", administrators[0] ?? "");
+    },
+  },
+  "upgrade the protocol": {
+    weight: 6,
+    isSteady: true,
+    when: ({ protocol }) => protocol < protocolVersions.newest,
+    run: async (world) => {
+      const { model } = world;
+      const force = isCalm(model) ? [] : ["--force"];
+      await world.type("epoch", "upgrade", ...force, ...world.signing());
+      await endEpoch(world);
+      model.protocol = protocolVersions.newest;
+      for (const status of await Promise.all(world.honest.map(statusOf)))
+        assert.equal(status?.protocol?.version, model.protocol);
     },
   },
   "end the epoch": { weight: 6, run: endEpoch },

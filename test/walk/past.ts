@@ -2,7 +2,7 @@ import type { StepName, WalkStep } from "./steps.ts";
 import type { Walk } from "./walk.ts";
 import type { Setting } from "./world.ts";
 
-type Story = Pick<Setting, "consensus" | "lie" | "writers"> & {
+type Story = Pick<Setting, "consensus" | "lie" | "writers" | "protocol"> & {
   readonly says: string;
   readonly seed?: number;
   /** A step draws from the number of its place, unless it names another. */
@@ -350,6 +350,20 @@ const stories: readonly Story[] = [
       "the writers sign a file",
       "lose two writers, and refound the network",
       "the writers sign a file",
+    ],
+  },
+  {
+    says: "an embargo and a threshold key outlive an upgrade of the protocol",
+    consensus: "dag",
+    protocol: 1,
+    steps: [
+      "the writers make a key",
+      "publish a release that appears later",
+      "append by another run",
+      "upgrade the protocol",
+      "append by another run",
+      "the writers sign a file",
+      "a release appears",
     ],
   },
 ];

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { BroadcastReader } from "../../src/app/broadcast/index.ts";
 import type { MirrorClient } from "../../src/app/client/index.ts";
-import { limits, Prng } from "../../src/core/base/index.ts";
+import { limits, Prng, protocolVersions } from "../../src/core/base/index.ts";
 import { until } from "../support/until.ts";
 import { disturb } from "./accidents.ts";
 import { compareBucket } from "./buckets.ts";
@@ -233,7 +233,8 @@ export function walkOf(seed: number, steps: number): Walk {
   const lie = [undefined, undefined, ...possible][random.below(2 + possible.length)];
   const drawn = drawSteps(random, steps);
   const isSmall = consensus === "dag" && lie === undefined && random.below(2) === 0;
-  const setting = { seed, consensus, lie, writers: isSmall ? 3 : 4 } as const;
+  const protocol = random.below(3) === 0 ? protocolVersions.oldest : protocolVersions.newest;
+  const setting = { seed, consensus, lie, protocol, writers: isSmall ? 3 : 4 } as const;
   return { says: `seed ${seed}`, setting, steps: drawn };
 }
 

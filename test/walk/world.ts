@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { EpochTrust, MirrorClient } from "../../src/app/client/index.ts";
 import type { HostStatus } from "../../src/app/gateway/index.ts";
 import type { LoadedTrust } from "../../src/app/genesis/index.ts";
-import { defined, type Prng } from "../../src/core/base/index.ts";
+import { defined, type Prng, protocolVersions } from "../../src/core/base/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import { createKeyFile, loadKeyFile } from "../../src/io/files/index.ts";
 import type { HostFault, TestHost } from "../../testing/network/index.ts";
@@ -26,6 +26,8 @@ export interface Model {
   /** Names of the hosts in the committee. */
   writers: readonly string[];
   epoch: number;
+  /** Protocol version of the epoch. */
+  protocol: number;
   /** Key files of the administrators, and how many must sign. */
   administrators: readonly string[];
   threshold: number;
@@ -107,7 +109,7 @@ export interface Ground {
     readonly writers: number;
     readonly readers: number;
     readonly consensus: string;
-    readonly protocol?: number;
+    readonly protocol: number;
     readonly liars: Readonly<Record<string, HostFault>>;
   }): Promise<Founded>;
   /** Free ports. */
@@ -165,6 +167,7 @@ export class World {
         unsure: new Set(),
         epoch: 0,
       },
+      protocol: net.trust.network.genesis.protocol ?? protocolVersions.oldest,
       writers: net.trust.network.writers.map(({ name }) => name),
       ...{ administrators: [net.administratorKey], threshold: 1, planned: undefined },
       stopped: new Set(),
@@ -180,19 +183,19 @@ export class World {
   }
 
   static async start(setting: Setting, ground: Ground): Promise<World> {
-    const { consensus, lie, writers = 4 } = setting;
+    const { consensus, lie, writers = 4, protocol = protocolVersions.newest } = setting;
     const directory = await mkdtemp(join(tmpdir(), "smalti-walk-"));
     // If there are primaries, the first writer is the first one in each epoch.
     const liar = consensus === "dag" ? "w1" : "w0";
     const liars = lie === undefined ? {} : { [liar]: lie };
     // Its attack is a race, which it must win in every view.
     if (lie === "reopen") ground.favour?.(liar);
-    const version = setting.protocol === undefined ? {} : { protocol: setting.protocol };
-    const net = await ground.found({ writers, readers: 1, consensus, liars, ...version });
+    const net = await ground.found({ writers, readers: 1, consensus, protocol, liars });
     const bucket = await MemoryBucket.open();
     const lying = { liars: new Set(Object.keys(liars)), lie };
     const world = new World({ net, bucket, ...lying }, directory, ground);
-    world.typed.push(`smalti testnet --writers ${writers} --readers 1`);
+    const rules = `--protocol ${protocol} --embargoes --joint-keys`;
+    world.typed.push(`smalti testnet --writers ${writers} --readers 1 ${rules}`);
     if (lie !== undefined) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
     return world;
   }

@@ -35,6 +35,8 @@ export interface TestNetworkOptions {
   readonly readers?: number;
   /** Consensus algorithm: `dag` (default), `pbft` or `collector`. */
   readonly consensus?: string;
+  /** Protocol version of the first epoch. Default: the newest. */
+  readonly protocol?: number;
   /** Hosts that lie, by name. */
   readonly liars?: Readonly<Record<string, HostFault>>;
   /** Which of their events the hosts print to standard error. Default: `silent`. */
@@ -98,6 +100,7 @@ export async function startTestNetwork(options: TestNetworkOptions = {}): Promis
       // Every host of it has this release.
       embargoes: true,
       jointKeys: true,
+      ...(options.protocol === undefined ? {} : { protocol: options.protocol }),
       ...(consensus === undefined ? {} : { consensus }),
     });
     const trust = {

@@ -102,7 +102,8 @@ export class BroadcastReader {
    * Yields messages in their order, old ones and then each new one, until `signal` aborts. After an error or a `break`,
    * another call goes on at the next message. Throws `NoHonestServerError` if no server gives an answer that verifies,
    * `CodedError` with HISTORY_GONE if the first message is no longer stored, `StaleError` with REFOUNDED and `ForkError`
-   * if the history that was read is void, `CodedError` with EXECUTION_FAILED if this release cannot execute a batch.
+   * if the history that was read is void, `CodedError` with EXECUTION_FAILED if this release cannot execute a batch,
+   * and with UPGRADE_REQUIRED at an epoch whose protocol version this release lacks.
    */
   async *messages(signal?: AbortSignal): AsyncGenerator<VerifiedMessage> {
     if (this.#isReading) throw new CodedError("BUSY", "this reader is being read already");
@@ -150,6 +151,7 @@ export class BroadcastReader {
 
   /** Yields the certified batches after the listener's last one, through all epochs. The caller has it take each. */
   async *#batches(listener: Listener, signal: AbortSignal): AsyncGenerator<AcceptedBatch> {
+    refuseUnsupported(listener);
     let ahead = this.#ask(listener, signal);
     try {
       for (;;) {
@@ -163,6 +165,7 @@ export class BroadcastReader {
         if (last !== undefined && !this.#isAtEnd(listener)) continue;
         ahead.abort();
         await this.#enterNext(listener, signal);
+        refuseUnsupported(listener);
         ahead = this.#ask(listener, signal);
       }
     } finally {
@@ -247,6 +250,7 @@ export class BroadcastReader {
   async #atPresent(start: Listener, signal: AbortSignal): Promise<Listener> {
     const listener = (await this.#atSnapshot(signal)) ?? start;
     for (;;) {
+      refuseUnsupported(listener);
       const news = await this.#ask(listener, signal, false).news;
       for (const batch of batchesIn(news))
         if (!listener.isOver) await this.#skips.feed(listener, batch, signal);
@@ -260,4 +264,8 @@ export class BroadcastReader {
 
 function batchesIn(news: BatchNews): readonly AcceptedBatch[] {
   return news.kind === "batches" ? news.batches : [];
+}
+
+function refuseUnsupported({ unsupported }: Listener): void {
+  if (unsupported !== undefined) throw new CodedError(unsupported.code, unsupported.detail);
 }

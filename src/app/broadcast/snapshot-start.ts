@@ -36,9 +36,11 @@ export async function listenerAtSnapshot(
 /** A quorum vouches for these bytes, so a fault means that this release cannot read them. */
 function readable<T>(result: Result<T>): T {
   if (result.ok) return result.value;
+  const { code, detail } = result.error;
+  if (code === "UPGRADE_REQUIRED") throw new CodedError(code, detail);
   throw new CodedError(
     "STORAGE_SNAPSHOT_BROKEN",
-    `the certified state of the network cannot be read: ${result.error.detail}`,
+    `the certified state of the network cannot be read: ${detail}`,
   );
 }
 

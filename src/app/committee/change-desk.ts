@@ -34,6 +34,7 @@ import type { Role } from "../loop/index.ts";
 import { RecentActions } from "../pace/index.ts";
 import { type Archive, hopsIn } from "../store/index.ts";
 import { OrderClock } from "./order-clock.ts";
+import { protocolStatus } from "./protocol-announcer.ts";
 
 /** A message is not submitted again within this time, milliseconds. Each administrator has room for `orderedMax`. */
 const againMs = 10_000;
@@ -96,6 +97,7 @@ export class ChangeDesk {
       joining: this.#joining(),
       convictedKept: next.ok ? next.value.kept : [],
       isEnding: membership.endingMs !== undefined,
+      protocol: protocolStatus(role.state),
       announced: [...membership.keys.keys()],
       erased: [...membership.erased].flatMap((author) => network.writers[author]?.nodeKey ?? []),
       warnings: independenceFaults(next.ok ? next.value.configuration : configuration),

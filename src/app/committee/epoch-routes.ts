@@ -4,12 +4,14 @@ import { encode } from "../../core/codec/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import { answer, bodyOf, natural, outflow, refuseCode } from "../gateway/index.ts";
 import type { ChangeDesk } from "./change-desk.ts";
+import type { ProtocolAnnouncer } from "./protocol-announcer.ts";
 import type { RefoundingDesk } from "./refounding-desk.ts";
 import type { SnapshotDesk } from "./snapshot-desk.ts";
 
 interface Duties {
   readonly network: Pick<Network, "group">;
   readonly changes: ChangeDesk;
+  readonly protocols: ProtocolAnnouncer;
   readonly snapshots: SnapshotDesk;
   readonly refounding: RefoundingDesk;
 }
@@ -28,6 +30,9 @@ export function epochRoutes(server: FastifyInstance, now: () => Duties): void {
   });
   server.get("/.smalti/epoch.json", (_, reply) =>
     reply.header("cache-control", "no-store").send(now().changes.report()),
+  );
+  server.get("/.smalti/v1/protocols", (_, reply) =>
+    reply.header("cache-control", "no-store").send(now().protocols.announcements),
   );
   snapshotRoutes(server, now);
   refoundingRoutes(server, now);

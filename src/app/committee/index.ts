@@ -19,6 +19,7 @@ export { eraseUnneededKeys } from "./key-erasure.ts";
 export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
 export { OncePerCommit } from "./once-per-commit.ts";
 export { OrderClock } from "./order-clock.ts";
+export { ProtocolAnnouncer, protocolStatus } from "./protocol-announcer.ts";
 export { RefoundingDesk, whyContested } from "./refounding-desk.ts";
 export { savedShares } from "./saved-shares.ts";
 export { ShareDesk, shareRoutes } from "./share-desk.ts";

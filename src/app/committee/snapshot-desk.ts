@@ -23,6 +23,7 @@ import {
   certifiedName,
   type HostStore,
   keepSnapshot,
+  listOf,
   madeSnapshot,
   makeSnapshot,
   type NamedSnapshot,
@@ -223,7 +224,7 @@ export class SnapshotDesk implements Service {
   async #follow(): Promise<void> {
     const { reader } = this.#parts;
     let restsUntil = 0;
-    while (!this.#isStopped && reader !== undefined) {
+    while (!this.#isStopped && reader !== undefined && reader.upgradeRequired === undefined) {
       // Without the history, a snapshot is the only way.
       const isDue = performance.now() >= restsUntil || reader.isHistoryGone;
       const offer = isDue ? await this.#offered() : undefined;
@@ -247,7 +248,7 @@ export class SnapshotDesk implements Service {
   }
 
   async #take(offer: NamedSnapshot): Promise<boolean> {
-    const { store, log, moveOn } = this.#parts;
+    const { store, log, moveOn, reader } = this.#parts;
     const { signal } = this.#stop;
     log.info({ epoch: offer.epoch }, "far behind: fetching a snapshot of the state");
     const by = { servers: this.#sources, files: store.snapshots, signal };
@@ -262,7 +263,9 @@ export class SnapshotDesk implements Service {
       });
     if (this.#isStopped) return false;
     this.#fetcher = undefined;
+    const list = await listOf(store.snapshots, offer);
     if (isWhole) moveOn();
+    else if (!list.ok && list.error.code === "UPGRADE_REQUIRED") reader?.requireUpgrade(list.error);
     else log.warn({}, "the rest of the snapshot is not available; executing batches instead");
     return isWhole;
   }

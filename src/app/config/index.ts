@@ -12,4 +12,10 @@ export {
   splitEndpoint,
 } from "./config.ts";
 export { loadGenesis } from "./load-genesis.ts";
+export {
+  configurationFault,
+  memberFault,
+  refuseUnreadableGenesis,
+  unreadablePart,
+} from "./readable-genesis.ts";
 export { version } from "./version.ts";

@@ -2,6 +2,7 @@ import { readFile } from "node:fs/promises";
 import { savedText } from "../../core/base/index.ts";
 import { ConfigError, type LoadedNetwork, parseGenesis } from "../genesis/index.ts";
 import { refuseUnreadable } from "./config.ts";
+import { refuseUnreadableGenesis } from "./readable-genesis.ts";
 
 /** Loads a genesis file with {@link parseGenesis}. */
 export async function loadGenesis(path: string): Promise<LoadedNetwork> {
@@ -15,5 +16,7 @@ export async function loadGenesis(path: string): Promise<LoadedNetwork> {
       `no genesis at ${path}; copy the network's genesis.json there, or name it with --genesis`,
     );
   }
-  return parseGenesis(savedText(bytes, path), path);
+  const network = parseGenesis(savedText(bytes, path), path);
+  refuseUnreadableGenesis(network, { source: path, isFounding: false });
+  return network;
 }

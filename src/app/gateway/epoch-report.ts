@@ -50,9 +50,21 @@ export interface EpochReport {
   /** Convicted writers that stay, because the committee would tolerate fewer faults without them. */
   readonly convictedKept: readonly PublicKey[];
   readonly isEnding: boolean;
+  /** Releases before 0.3.0 report none: they support version 1 only. */
+  readonly protocol?: ProtocolStatus;
   /** Writers that announced keys for the next epoch, and writers that erased their keys of the last one. */
   readonly announced: readonly PublicKey[];
   readonly erased: readonly PublicKey[];
   /** Why hosts may fail together, one sentence each. */
   readonly warnings: readonly string[];
+}
+
+/** The protocol versions of a network and of one host. */
+export interface ProtocolStatus {
+  /** The version of the present epoch. */
+  readonly version: number;
+  /** The newest version that the host's release can execute. */
+  readonly supported: number;
+  /** The version of the next epoch, if an upgrade is planned. */
+  readonly planned?: number | undefined;
 }

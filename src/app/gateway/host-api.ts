@@ -5,6 +5,7 @@ import type { Policy } from "../../core/mirror/index.ts";
 import type { BlobStore } from "../../io/ports/index.ts";
 import type { Archive, CertifiedHead } from "../store/index.ts";
 import type { MirrorRow } from "./accountability-report.ts";
+import type { ProtocolStatus } from "./epoch-report.ts";
 import type { TreeHost } from "./tree-host.ts";
 import type { Wait } from "./waiters.ts";
 
@@ -37,6 +38,8 @@ export interface HostStatus {
   readonly version: string;
   /** What the committee of the epoch tolerates: of `n` writers, `f` may lie, and `c` more may crash. */
   readonly faults?: FaultBudget;
+  /** Releases before 0.3.0 report none: they support version 1 only. */
+  readonly protocol?: ProtocolStatus;
 }
 
 /** Where a client's numbered record is in the order. `record` names it; `undefined` if its batch was dropped here. */

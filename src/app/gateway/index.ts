@@ -9,7 +9,7 @@ export { signAnswer } from "./answer-receipt.ts";
 export { answer, bodyOf, isLoopback, natural, refuseCode } from "./answers.ts";
 export { blobRoutes } from "./blob-routes.ts";
 export { consolePage } from "./console-page.ts";
-export type { EpochReport } from "./epoch-report.ts";
+export type { EpochReport, ProtocolStatus } from "./epoch-report.ts";
 export { eventsRoute } from "./events-route.ts";
 export type {
   AppendedRecord,

@@ -41,4 +41,8 @@ export interface ReaderRole extends Role {
   readonly isHistoryGone: boolean;
   /** Whether requests for news pause, because a snapshot may bring this host further. */
   isPaused: boolean;
+  /** Why this release cannot follow the network any further; `undefined` while it can. */
+  readonly upgradeRequired: Fault | undefined;
+  /** Stops following until the program is upgraded. */
+  requireUpgrade(fault: Fault): void;
 }

@@ -149,6 +149,7 @@ export function foreign(
  * reader, if it follows a source.
  */
 function notReady({ network, role, writer, reader }: Epoch): string | undefined {
+  if (reader?.upgradeRequired !== undefined) return reader.problem;
   if (reader !== undefined)
     return reader.upstream === undefined
       ? (reader.problem ?? "no source has answered yet")
@@ -169,9 +170,11 @@ async function observeDisk({ metrics, dataDirectory }: Epoch): Promise<void> {
   metrics.diskSize.set(blocks * bsize);
 }
 
-function observe({ metrics, heads, network, role, writer }: Epoch): void {
+function observe({ metrics, heads, network, role, writer, reader }: Epoch): void {
   const { state } = role;
   metrics.height.set(heads.servedHeight);
+  metrics.protocol.set(state.protocol);
+  metrics.upgradeRequired.set(reader?.upgradeRequired === undefined ? 0 : 1);
   metrics.commit.set(state.commit.index);
   metrics.messages.set(state.messages);
   metrics.pendingUpdates.set(state.pending.size);
@@ -180,6 +183,8 @@ function observe({ metrics, heads, network, role, writer }: Epoch): void {
     heads.newest === undefined ? 0 : leaseOf(heads.newest.note, network.quorum),
   );
   const vitals = writer?.vitals;
+  // A writer that became too old must not keep the value from its last epoch.
+  if (reader?.upgradeRequired !== undefined) metrics.signing.reset();
   if (vitals === undefined) return;
   const isOut = ({ about, opinion }: (typeof vitals.opinions)[number]): boolean =>
     opinion !== "ok" || state.convicted.has(about);

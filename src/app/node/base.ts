@@ -6,7 +6,13 @@ import type { Verifier } from "../../core/crypto/index.ts";
 import { type LoadedKey, loadKeyFile, lockIdentity, readSaved } from "../../io/files/index.ts";
 import { SodiumVerifier } from "../../io/signatures/index.ts";
 import { lastMark } from "../committee/index.ts";
-import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
+import {
+  type Config,
+  type Home,
+  homeOf,
+  loadConfig,
+  refuseUnreadableGenesis,
+} from "../config/index.ts";
 import { ConfigError, parseGenesis } from "../genesis/index.ts";
 import { OwnRegisters } from "../register-service/index.ts";
 import { Neighbours, Tickets } from "../replication/index.ts";
@@ -28,7 +34,7 @@ import {
 import { createMetrics, type Log, type Metrics, openLog } from "../telemetry/index.ts";
 import { blobsOf } from "./bucket.ts";
 import type { Outside } from "./outside.ts";
-import { checkRole } from "./stage.ts";
+import { checkRole, isFounding } from "./stage.ts";
 
 /** What a host keeps from its start to its stop, over all epochs. */
 export interface Base {
@@ -61,6 +67,10 @@ export async function openBase(
   const genesisText = await readGenesis(home.genesisFile);
   const network = parseGenesis(genesisText, home.genesisFile);
   const nodeKey = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
+  refuseUnreadableGenesis(network, {
+    source: home.genesisFile,
+    isFounding: await isFounding(home, { network, nodeKey: nodeKey.publicKey }),
+  });
   const isJoining = await access(home.joinFile).then(
     () => true,
     () => false,
@@ -104,8 +114,8 @@ export interface Opened {
 export interface Stores {
   /** The store of the stage before; `undefined` when the host starts. */
   readonly before: HostStore | undefined;
-  /** Gets each store as soon as it is open, since it must be closed whatever fails later. */
-  readonly onStore: (store: HostStore) => void;
+  /** Gets each store as soon as it is open, since it must be closed whatever fails later; `undefined` once it is closed. */
+  readonly onStore: (store: HostStore | undefined) => void;
 }
 
 /** Opens the store for the next stage, or reopens `before`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */

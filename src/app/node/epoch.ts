@@ -1,5 +1,11 @@
-import type { Digest } from "../../core/base/index.ts";
+import {
+  type Author,
+  type Digest,
+  type PublicKey,
+  unsupportedProtocol,
+} from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
+import type { HostRecovery } from "../../core/replica/index.ts";
 import {
   AuditReports,
   EvidenceDesk,
@@ -13,6 +19,7 @@ import {
   eraseUnneededKeys,
   hasEntered,
   hasMovedOn,
+  ProtocolAnnouncer,
   RefoundingDesk,
   ShareDesk,
   ShareKeeper,
@@ -26,12 +33,13 @@ import { ApprovalDesk, type Desk, FetchDesk, WaitingDesk, Ways } from "../publis
 import { certificateCopier, GarbageCollector, Scrubber, Upkeep } from "../retention/index.ts";
 import { JointKeyDesk, JointSigner } from "../signing/index.ts";
 import { contestIn, isAt, isPassed, stageIn } from "../store/index.ts";
-import { type Base, openStage, type Stores } from "./base.ts";
+import { type Base, type Opened, openStage, type Stores } from "./base.ts";
 import { type Here, leave, openHere } from "./here.ts";
 import type { Served } from "./http.ts";
 import type { Outside } from "./outside.ts";
 import { type Basis, type Play, playReader, playWriter } from "./roles.ts";
 import { servedBy } from "./served.ts";
+import { discardDivergedState } from "./upgrade-repair.ts";
 
 /** A host in one epoch: its role, and the duties that answer others and its operator. */
 export type Epoch = Basis &
@@ -47,13 +55,20 @@ interface Entering extends Pick<Basis, "fatal" | "moveOn">, Stores {
   readonly desk: Desk;
 }
 
-/** Opens the epoch that the host's data have reached. Throws STORAGE_*, KEY_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
-export async function openEpoch(base: Base, around: Outside, of: Entering): Promise<Epoch> {
-  const { config, home, nodeKey, neighbours, registers } = base;
-  const { store, isGuardWhole, stage } = await openStage(base, of);
-  const { network, newest, until } = stage;
+/** The stage in which a host continues, and what it recovered for it. */
+interface Recovered extends Pick<Opened, "store" | "stage"> {
+  readonly recovery: HostRecovery;
+  /** This host's index among the writers, if it takes part. */
+  readonly self: Author | undefined;
+  readonly contested: readonly PublicKey[] | undefined;
+}
+
+/** Opens and recovers the store. `mayRepair`: the host is starting, and has not discarded a diverged state yet. */
+async function recoverStage(base: Base, stores: Stores, mayRepair: boolean): Promise<Recovered> {
+  const { store, isGuardWhole, stage } = await openStage(base, stores);
+  const { network } = stage;
   const contested = contestIn(store.state)?.signers;
-  const { keysDirectory, dataDirectory, genesisFile } = home;
+  const { keysDirectory, genesisFile } = base.home;
   // While two networks claim one name, this host signs for neither.
   const maySign = contested === undefined && !(await hasMovedOn(keysDirectory, stage));
   const self = maySign ? stage.self : undefined;
@@ -67,8 +82,26 @@ export async function openEpoch(base: Base, around: Outside, of: Entering): Prom
   const isAway = self !== stage.self;
   const about = { isGuardWhole, self, genesisFile, hasSignedElsewhere, isAway };
   const recovery = await store.recover(network, about);
+  const closing = (): void => stores.onStore(undefined);
+  if (mayRepair && (await discardDivergedState(base, { store, network }, closing)))
+    return recoverStage(base, stores, false);
   // An epoch that was lost before it certified anything has nothing to follow.
-  if (isPassed(store.state, stage)) return openEpoch(base, around, { ...of, before: store });
+  if (isPassed(store.state, stage)) return recoverStage(base, { ...stores, before: store }, false);
+  // The store has entered the epoch as a writer all the same, so that a later release can sign in it at once.
+  const isSupported = unsupportedProtocol(recovery.state) === undefined;
+  return { store, stage, recovery, contested, self: isSupported ? self : undefined };
+}
+
+/** Opens the epoch that the host's data have reached. Throws STORAGE_*, KEY_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
+export async function openEpoch(base: Base, around: Outside, of: Entering): Promise<Epoch> {
+  const { config, home, nodeKey, neighbours, registers } = base;
+  const { store, stage, recovery, self, contested } = await recoverStage(
+    base,
+    of,
+    of.before === undefined,
+  );
+  const { network, newest, until } = stage;
+  const { keysDirectory, dataDirectory, genesisFile } = home;
   const sources = await sourcesOf(base, newest);
   const { fatal, moveOn } = of;
   const stored: Here = openHere(base, {
@@ -128,6 +161,7 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
     evidence: new EvidenceDesk(of),
     possession: new PossessionDesk({ ...of, onMissing: () => upkeep.miss() }),
     changes: new ChangeDesk(of),
+    protocols: new ProtocolAnnouncer(of),
     splits: new SplitDesk(of),
     time: new TimeDesk(of),
     shares: new ShareDesk(of, exposure),
@@ -158,7 +192,9 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
     of.skips,
     ...of.services,
     { start: () => content.goOn() },
-    ...[mirrors, snapshots, refounding, collector, upkeep, scrubber, new ShareKeeper(of), signer],
+    ...[mirrors, snapshots, refounding, collector, upkeep, scrubber],
+    // A later protocol version may have other rules for shares.
+    ...(unsupportedProtocol(role.state) === undefined ? [new ShareKeeper(of), signer] : []),
     exposure,
     ...(clocks === undefined ? [] : [clocks]),
   );

@@ -9,6 +9,7 @@ import {
 import {
   type ChangeDesk,
   epochRoutes,
+  type ProtocolAnnouncer,
   type RefoundingDesk,
   type ShareDesk,
   type SnapshotDesk,
@@ -57,6 +58,7 @@ export interface Served extends GatewayHost {
   readonly audits: AuditReports;
   readonly mirrors: MirrorList;
   readonly changes: ChangeDesk;
+  readonly protocols: ProtocolAnnouncer;
   readonly snapshots: SnapshotDesk;
   readonly refounding: RefoundingDesk;
   readonly splits: SplitDesk;

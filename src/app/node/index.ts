@@ -4,4 +4,4 @@ export { blobsOf } from "./bucket.ts";
 export { type RunningNode, startNode, startNodeWithin } from "./host.ts";
 export type { Served } from "./http.ts";
 export { type Outside, outside } from "./outside.ts";
-export { checkFirstRole } from "./stage.ts";
+export { checkFirstRole, isFounding } from "./stage.ts";

@@ -56,6 +56,7 @@ export class Reader implements ReaderRole, Service {
   readonly #saidNothing = new Set<string>();
   #problem: string | undefined;
   #halted: string | undefined;
+  #upgradeRequired: Fault | undefined;
   readonly #inLine = new FairQueue<PublicKey>(broughtBytesMax);
 
   constructor(
@@ -139,6 +140,19 @@ export class Reader implements ReaderRole, Service {
     this.#halted = why;
   }
 
+  get upgradeRequired(): Fault | undefined {
+    return this.#upgradeRequired;
+  }
+
+  requireUpgrade(fault: Fault): void {
+    this.#upgradeRequired = fault;
+    this.halt(`${fault.detail} (${fault.code})`);
+    this.#here.log.error(
+      { code: fault.code, reason: fault.detail },
+      "this host executes nothing more, and keeps serving what it has",
+    );
+  }
+
   get lastCommit(): number {
     return this.#machine.lastCommit.index;
   }
@@ -176,7 +190,10 @@ export class Reader implements ReaderRole, Service {
     // Nothing to undo. Prefetching itself notices that the update is no longer pending.
   }
 
-  readonly whyNot = { code: "NOT_A_WRITER", detail: "this host is a reader; ask a writer" };
+  get whyNot(): Fault {
+    const reason = this.#upgradeRequired === undefined ? "is a reader" : "needs an upgrade";
+    return { code: "NOT_A_WRITER", detail: `this host ${reason}; ask a writer` };
+  }
 
   order(): Result<never> {
     return { ok: false, error: this.whyNot };

@@ -1,4 +1,9 @@
-import { type Author, defined, type PublicKey } from "../../core/base/index.ts";
+import {
+  type Author,
+  defined,
+  type PublicKey,
+  unsupportedProtocol,
+} from "../../core/base/index.ts";
 import type { Progress } from "../../core/broadcast/index.ts";
 import type { Network, NetworkParent } from "../../core/committee/index.ts";
 import type { DetectorChoice } from "../../core/opinion/index.ts";
@@ -194,8 +199,13 @@ export function playReader(
 ): Play {
   const { network, verifier, config, neighbours } = of;
   const { recovery, until, broadcast, contested } = options;
+  const unsupported = unsupportedProtocol(recovery.state);
   const machine = new FollowerHost({
-    ...{ network, verifier, recovery, view: viewOf(of) },
+    network,
+    verifier,
+    // After a downgrade, the log may have batches that only the later release can execute. They stay there for it.
+    recovery: unsupported === undefined ? recovery : { ...recovery, records: [] },
+    view: viewOf(of),
     ...(until === undefined ? {} : { until }),
   });
   const isFree = config.sync.from.length === 0;
@@ -204,7 +214,9 @@ export function playReader(
     neighbours: isFree ? neighbours : undefined,
   });
   if (contested !== undefined) reader.halt(whyContested(contested));
-  const duties = config.role === "writer" ? [new Joining({ ...of, role: reader })] : [];
+  if (unsupported !== undefined) reader.requireUpgrade(unsupported);
+  const mayJoin = config.role === "writer" && unsupported === undefined;
+  const duties = mayJoin ? [new Joining({ ...of, role: reader })] : [];
   const heard: Play["heard"] = (url, progress) => reader.heard(url, progress);
   return { role: reader, writer: undefined, reader, heard, services: [reader, ...duties] };
 }

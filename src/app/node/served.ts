@@ -18,6 +18,7 @@ type Duties = Pick<
   | "audits"
   | "mirrors"
   | "changes"
+  | "protocols"
   | "snapshots"
   | "refounding"
   | "splits"

@@ -1,5 +1,6 @@
-import { access } from "node:fs/promises";
+import { access, readdir } from "node:fs/promises";
 import { join } from "node:path";
+import type { PublicKey } from "../../core/base/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
 import type { Home } from "../config/index.ts";
 import { ConfigError } from "../genesis/index.ts";
@@ -46,4 +47,18 @@ function checkRoleIn(
       "ROLE_MISMATCH",
       'this node key belongs to a writer of the network; set role = "writer", or give this host a key of its own: smalti init',
     );
+}
+
+/**
+ * Whether a host is about to found its network: it is a writer of the genesis, and has the guard that `smalti init`
+ * created, but has never run. A founder that lost its disk has no guard.
+ */
+export async function isFounding(
+  { dataDirectory }: Home,
+  { network, nodeKey }: { readonly network: Network; readonly nodeKey: PublicKey },
+): Promise<boolean> {
+  const names = await readdir(dataDirectory).catch((): readonly string[] => []);
+  const isFounder =
+    network.parent === undefined && network.writers.some((writer) => writer.nodeKey === nodeKey);
+  return isFounder && names.includes("guard") && !names.includes("log");
 }

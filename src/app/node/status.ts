@@ -2,7 +2,7 @@ import { type Author, type PublicKey, toBase64 } from "../../core/base/index.ts"
 import type { Network } from "../../core/committee/index.ts";
 import { decodeLeaf } from "../../core/mirror/index.ts";
 import type { OpinionView } from "../../core/replica/index.ts";
-import type { ClockWatch, SnapshotDesk } from "../committee/index.ts";
+import { type ClockWatch, protocolStatus, type SnapshotDesk } from "../committee/index.ts";
 import { version } from "../config/index.ts";
 import type { HostStatus } from "../gateway/index.ts";
 import type { Basis, Play } from "./roles.ts";
@@ -41,6 +41,7 @@ export function statusOf(of: Present): HostStatus {
     upstream: reader?.upstream,
     version,
     faults: network.faults,
+    protocol: protocolStatus(state),
   };
 }
 

@@ -5,7 +5,13 @@ import { type Genesis, type Member, networkOf } from "../../core/committee/index
 import { faultsTolerated } from "../../core/consensus/index.ts";
 import type { RuleName } from "../../core/dag/index.ts";
 import { createGuard, createKeyFile, replaceFile } from "../../io/files/index.ts";
-import { type ConfigInput, formatConfig, homeOf, type LieKind } from "../config/index.ts";
+import {
+  type ConfigInput,
+  formatConfig,
+  homeOf,
+  type LieKind,
+  refuseUnreadableGenesis,
+} from "../config/index.ts";
 import { algorithms, ConfigError, consensusOf, formatGenesis } from "../genesis/index.ts";
 import { freePorts } from "./ports.ts";
 
@@ -154,6 +160,7 @@ function checkLiars({ liars, writers, readers }: TestnetOptions): void {
 export function checkedGenesis(genesis: Genesis): string {
   const network = networkOf(genesis, algorithms);
   if (!network.ok) throw new ConfigError(network.error.code, network.error.detail);
+  refuseUnreadableGenesis(network.value, { source: "the new genesis", isFounding: true });
   return formatGenesis(genesis);
 }
 

@@ -16,13 +16,16 @@ export const dataFormat = 2;
 /** File with the version of the directory. */
 const markName = "format";
 
+/** Empties the state of a data directory that is not open. The state's directory may be a link to another disk. */
+export async function removeState(directory: string): Promise<void> {
+  const state = join(directory, "state");
+  for (const name of await readdir(state)) await rm(join(state, name), { recursive: true });
+}
+
 /** Brings a data directory from the version of its index to the next one. After a crash it runs again. */
 const steps: readonly ((directory: string) => Promise<void>)[] = [
-  // The state is another one. The host makes it anew from the log. Its directory may be a link to another disk.
-  async (directory) => {
-    const state = join(directory, "state");
-    for (const name of await readdir(state)) await rm(join(state, name), { recursive: true });
-  },
+  // The state is another one. The host makes it anew from the log.
+  removeState,
   // Blobs may be recipes from now on. What is there stays as it is.
   async () => undefined,
 ];

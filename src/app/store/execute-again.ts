@@ -1,4 +1,10 @@
-import { assert, defined, equalBytes } from "../../core/base/index.ts";
+import {
+  assert,
+  CodedError,
+  defined,
+  equalBytes,
+  unsupportedProtocol,
+} from "../../core/base/index.ts";
 import type { Network, NetworkParent } from "../../core/committee/index.ts";
 import { rootOf, type Verifier } from "../../core/crypto/index.ts";
 import {
@@ -132,6 +138,8 @@ async function execute(
       knownSkips: (commit) => store.skips.at(commit),
     },
   );
+  const unsupported = unsupportedProtocol(executor.state);
+  if (unsupported !== undefined) throw new CodedError(unsupported.code, unsupported.detail);
   const perform = async (effects: readonly ExecutorEffect[]): Promise<void> => {
     const writes = effects.flatMap((one) => (one.type === "state" ? [one.writes] : []));
     // In one batch, so that a restart can continue from here.

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import {
   type Author,
   assert,
+  bigEndian,
   defined,
   limits,
   type Result,
@@ -209,6 +210,7 @@ export class HostStore {
     this.state.write(entries, ...writes, [
       // Encoded when the store commits, not in every turn.
       [stateKeys.mirror, () => encodeState(state)],
+      [logKeys.upgradesUntil, bigEndian(executed, 6)],
       [logKeys.replayFrom, positionBytes(from)],
       [logKeys.logEnd, positionBytes(this.#log.end)],
     ]);

@@ -8,12 +8,13 @@ export {
   isRefused,
   keepContest,
 } from "./contested.ts";
-export { dataFormat, formatOf, migrateData } from "./data-format.ts";
+export { dataFormat, formatOf, migrateData, removeState } from "./data-format.ts";
 export { hopsIn, keepHop } from "./epoch-end.ts";
 export { trailName } from "./epoch-trail.ts";
 export { HostStore, type Question } from "./host-store.ts";
 export { keepSplit, splitsIn } from "./kept-splits.ts";
 export type { KnownSkips } from "./known-skips.ts";
+export { hasMissedUpgrade } from "./missed-upgrade.ts";
 export { diskWith, type HostStoreParts, openHostStore, reopenHostStore } from "./open-store.ts";
 export { rebuildState } from "./rebuild.ts";
 export { rewind } from "./rewind.ts";

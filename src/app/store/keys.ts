@@ -34,6 +34,8 @@ export const logKeys = {
   past: "meta/past",
   /** Like `logEnd`, for the log of the batches before that snapshot. */
   pastEnd: "meta/past-end",
+  /** The last batch up to which this state is known to contain every upgrade. Releases before 0.3.0 do not advance it. */
+  upgradesUntil: "meta/upgrades-until",
   /** The group and epoch that the data belong to. */
   group: "meta/group",
 } as const;

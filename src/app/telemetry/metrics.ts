@@ -62,6 +62,8 @@ export function createMetrics() {
     registry,
     sources: new SourceLabels(),
     height: gauge("height", "Newest height that this host serves"),
+    protocol: gauge("protocol_version", "Protocol version of the epoch"),
+    upgradeRequired: gauge("upgrade_required", "1 while this release is too old for the network"),
     round: gauge("consensus_round", "Current round of the block DAG"),
     view: gauge(
       "consensus_view",

@@ -37,6 +37,7 @@ export {
   hasRule,
   protocolVersions,
   type RuleContext,
+  unsupportedProtocol,
 } from "./protocol-version.ts";
 export { isRegisterName, isRegisterPrefix } from "./register-name.ts";
 export { type Fault, fail, ok, type Result } from "./result.ts";

@@ -1,4 +1,5 @@
 import { flagDays } from "./flag-days.ts";
+import type { Fault } from "./result.ts";
 
 /**
  * The protocol versions that this release can execute. A version fixes what every ordered message does. A network
@@ -44,4 +45,24 @@ export function hasDatedRule(
   { protocol, tsMs }: RuleContext,
 ): boolean {
   return protocol > protocolVersions.oldest || tsMs >= flagDays[rule];
+}
+
+/**
+ * Returns the fault UPGRADE_REQUIRED if this release cannot execute a protocol version. `protocolRelease` is the first
+ * release that can; only an upgrade names it.
+ */
+export function unsupportedProtocol({
+  protocol,
+  protocolRelease = "",
+}: {
+  readonly protocol: number;
+  readonly protocolRelease?: string;
+}): Fault | undefined {
+  if (protocol <= protocolVersions.newest) return undefined;
+  const target =
+    protocolRelease === "" ? "a release that supports it" : `at least smalti ${protocolRelease}`;
+  return {
+    code: "UPGRADE_REQUIRED",
+    detail: `the network runs protocol version ${protocol}, and this release supports up to ${protocolVersions.newest}: upgrade to ${target}`,
+  };
 }

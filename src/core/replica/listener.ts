@@ -3,6 +3,7 @@ import {
   CodedError,
   type Digest,
   defined,
+  type Fault,
   fail,
   fromHex,
   Height,
@@ -10,6 +11,7 @@ import {
   ok,
   PublicKey,
   type Result,
+  unsupportedProtocol,
 } from "../base/index.ts";
 import { lineageOf, type Network, refoundingsOf } from "../committee/index.ts";
 import {
@@ -186,6 +188,11 @@ export class Listener {
     return this.#state.membership.next !== undefined;
   }
 
+  /** UPGRADE_REQUIRED if this release cannot execute the batches of this epoch. */
+  get unsupported(): Fault | undefined {
+    return unsupportedProtocol(this.#state);
+  }
+
   /**
    * Takes the next batch, which must be certified. Returns its messages in their order, without repeated ones. `skips`
    * are the certified ones of this batch. Throws EXECUTION_FAILED, without taking the batch, if anything else throws: a
@@ -194,6 +201,7 @@ export class Listener {
   take(batch: AcceptedBatch, skips: readonly SkipLeaf[] = []): readonly HeardMessages[] {
     assert(batch.index === this.last.index + 1, "a listener leaves out no batch");
     assert(!this.isOver, "what follows the end of an epoch is void");
+    assert(this.unsupported === undefined, "a listener executes only the versions that it knows");
     this.#merge();
     const ordered = orderedBatch(batch);
     const { state, writes, appends, events } = this.#execute(ordered, skips);
