@@ -52,6 +52,13 @@ try {
     writeFileSync(join(tree, "small.txt"), "third\n");
     smalti("publish", tree, "files", "--receipt", "receipt.json");
   }
+  if (/^ +embargo /m.test(verbs)) {
+    // Still open when the hosts stop, and due when a later release opens them. A threshold key needs several writers.
+    const later = join(work, "later");
+    mkdirSync(later);
+    writeFileSync(join(later, "secret.txt"), "not yet\n");
+    smalti("publish", later, "later", "--embargo", new Date(Date.now() + 90_000).toISOString());
+  }
   smalti("proof", "make", "files/small.txt", "--out", "small.tlog-proof");
   await until(async () => {
     const [writer, reader] = await statuses();

@@ -4,12 +4,14 @@ import { join } from "node:path";
 import { after, afterEach, before, beforeEach, describe, test } from "node:test";
 import { type RunningNode, startNode } from "../../src/app/node/index.ts";
 import { dataFormat, migrateData } from "../../src/app/store/index.ts";
+import { protocolVersions } from "../../src/core/base/index.ts";
 import { type Ran, smalti, until } from "../support/net.ts";
 import { turnWith, unpackRelease } from "../support/released.ts";
 
-for (const { release, format, tail, text, hasRegisters } of [
+for (const { release, format, tail, text, hasRegisters, hasEmbargo = false } of [
   { release: "dfc8607", format: 0, tail: 3, text: "second\n", hasRegisters: false },
   { release: "72dbc73", format: 1, tail: 3, text: "third\n", hasRegisters: true },
+  { release: "e2358df", format: 2, tail: 3, text: "third\n", hasRegisters: true, hasEmbargo: true },
 ])
   describe(`a network that release ${release} wrote`, () => {
     let work: string;
@@ -27,11 +29,22 @@ for (const { release, format, tail, text, hasRegisters } of [
     };
     const state = (): readonly string[] => ["--state", join(work, "state"), "--from", writer.http];
 
+    /** Waits for the release whose embargo ended while the hosts were stopped. */
+    async function releaseAppears(): Promise<void> {
+      const isOut = async (): Promise<boolean> => (await run("cat", "later/secret.txt", ...state())).stdout === "not yet\n";
+      await until(isOut, 30_000, "the release appears");
+      const kept = await fetch(`${writer.http}/@${expected.height}/later/secret.txt`);
+      assert.equal(kept.status, 404);
+      const { height, stateDigest } = writer.status();
+      expected = { ...expected, height, stateDigest };
+    }
+
     before(async () => {
       endTurn = await turnWith(release);
       work = await unpackRelease(release);
       expected = JSON.parse(await readFile(join(work, "expected.json"), "utf8"));
       writer = await startNode(join(work, "net", "w0"));
+      if (hasEmbargo) await releaseAppears();
       const file = join(work, "net", "r0", "config", "config.toml");
       await writeFile(file, `${await readFile(file, "utf8")}\n[sync]\nfrom = ["${writer.http}"]\n`);
       reader = await startNode(join(work, "net", "r0"));
@@ -105,6 +118,18 @@ for (const { release, format, tail, text, hasRegisters } of [
       await must("log", "append", "five", ...state());
       const told = await must("log", "tail", "--count", String(tail), ...state());
       assert.equal(told, "0\tone\n1\ttwo\n2\tthree\n");
+    });
+
+    test("upgrades to the newest protocol version, with all that it has", async () => {
+      const sign = ["--sign-with", join(work, "net", "keys", "administrator.json"), ...state()];
+      const publisher = ["--key", join(work, "net", "keys", "publisher.json"), ...state()];
+      await must("epoch", "upgrade", ...sign);
+      await must("epoch", "end", ...sign);
+      const isUpgraded = (): boolean =>
+        writer.status().protocol?.version === protocolVersions.newest;
+      await until(isUpgraded, 20_000, "the writer runs the newest version");
+      await must("publish", "new", "upgraded", ...publisher);
+      assert.equal(await must("cat", "files/small.txt", ...state()), text);
     });
 
     test("is migrated whatever a crash amid an earlier migration left", async () => {

@@ -46,11 +46,24 @@ export async function turnWith(release: string): Promise<() => Promise<void>> {
 export interface Release {
   /** Its command line. */
   readonly main: string;
+  /** Its checkout. */
+  readonly directory: string;
   remove(): Promise<void>;
 }
 
-/** Builds a released commit with the dependencies of its own lock file. */
+function programsIn(directory: string): Pick<Release, "main" | "directory"> {
+  const { bin } = JSON.parse(readFileSync(join(directory, "package.json"), "utf8"));
+  return { directory, main: join(directory, bin.smalti) };
+}
+
+/**
+ * Builds a released commit with the dependencies of its own lock file. To skip that while working on a test, let
+ * `SMALTI_RELEASES` name a directory with a built checkout for each commit.
+ */
 export async function buildRelease(commit: string): Promise<Release> {
+  const built = process.env["SMALTI_RELEASES"];
+  if (built !== undefined)
+    return { ...programsIn(join(built, commit)), remove: async () => undefined };
   const directory = await mkdtemp(join(tmpdir(), `smalti-${commit}-`));
   const run = (command: string, args: readonly string[], input?: Buffer): Buffer =>
     execFileSync(command, args, { cwd: directory, input, maxBuffer: 1 << 28 });
@@ -62,9 +75,10 @@ export async function buildRelease(commit: string): Promise<Release> {
     run(process.execPath, [join(root, "node_modules/typescript-7/bin/tsc"), "-b", "src/cli"]);
     if (existsSync(join(directory, "scripts/bundle.mjs")))
       run(process.execPath, ["scripts/bundle.mjs"]);
-    const { bin } = JSON.parse(readFileSync(join(directory, "package.json"), "utf8"));
-    const main = join(directory, bin.smalti);
-    return { main, remove: () => rm(directory, { recursive: true, force: true }) };
+    return {
+      ...programsIn(directory),
+      remove: () => rm(directory, { recursive: true, force: true }),
+    };
   } catch (error) {
     await rm(directory, { recursive: true, force: true });
     throw new Error(`cannot build release ${commit}; the clone must have its whole history`, {

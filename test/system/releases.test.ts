@@ -33,6 +33,7 @@ const expected: Readonly<Record<string, unknown>> = {
     messages: ["once"],
     network: [1, "dag", 0],
   },
+  e2358df: { messages: ["one", "two"], isSigned: true, isProven: false },
 };
 
 /** The members of the JSON that a command printed, be it one value or one a line. */
