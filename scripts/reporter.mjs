@@ -6,8 +6,7 @@ const reasonMax = 1500;
 
 /** Adds the end of a test to the totals. */
 function add({ totals, skipped, files, failures }, isGood, { file, name, nesting, skip, details }) {
-  files[file] ??= { isGood: true, ms: 0 };
-  files[file].isGood &&= isGood;
+  files[file] ??= { ms: 0 };
   if (nesting === 0) files[file].ms += details.duration_ms;
   if (skip !== undefined) skipped.push(String(skip));
   else if (details.type !== "suite") totals[isGood ? "pass" : "fail"]++;

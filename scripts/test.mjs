@@ -27,8 +27,6 @@ const totals = { pass: 0, fail: 0 };
 const missing = new Set();
 /** What failed, for the closing lines: the output of a long run may be cut. */
 const failures = [];
-/** What failed beside others, and passed alone. */
-const shaky = [];
 
 /** Runs commands in parallel, and prints the output of each in order. */
 async function steps(...all) {
@@ -159,7 +157,7 @@ function flagsOf(program) {
 let runs = 0;
 
 /**
- * Runs test files. Returns how many tests passed and failed, and the files with failures. `say` gets the output.
+ * Runs test files. Returns how many tests passed and failed, and the failures. `say` gets the output.
  * `more`: variables of their environment. `isLast`: they have a low priority.
  */
 async function run(
@@ -197,16 +195,8 @@ async function run(
     pass: totals.pass,
     fail: Math.max(totals.fail, status === 0 ? 0 : 1),
     failures,
-    failed: files.filter((file) => ran[join(root, file)]?.isGood === false),
-    // A file that cannot be loaded is reported under another name.
-    isExplained: Object.entries(ran).every(
-      ([file, { isGood }]) => isGood || files.some((one) => join(root, one) === file),
-    ),
   };
 }
-
-/** Failed files that are tried once more. More than these are no accident. */
-const againMax = 4;
 
 /** Runs a suite, and prints its output as it comes. */
 async function suite(title, files, options = {}) {
@@ -239,21 +229,10 @@ async function suiteTo(say, [title, files, options = {}]) {
     say,
     ...options,
   };
-  const { pass, fail, failed, isExplained, ...first } = await run(files, how);
-  totals.pass += pass;
-  // Hosts in real time may be too slow beside others. What fails alone too is a fault.
-  const isAgain = what === "all" && isExplained && failed.length > 0 && failed.length <= againMax;
-  if (!isAgain) {
-    totals.fail += fail;
-    failures.push(...first.failures);
-    return;
-  }
-  say(`\n── again, one by one: ${failed.join(", ")}\n`);
-  const again = await run(failed, { ...how, concurrency: 1 });
-  totals.pass += again.fail === 0 ? fail : 0;
-  totals.fail += again.fail;
-  failures.push(...again.failures);
-  if (again.fail === 0) shaky.push(...first.failures);
+  const result = await run(files, how);
+  totals.pass += result.pass;
+  totals.fail += result.fail;
+  failures.push(...result.failures);
 }
 
 /** Files that `npm test` leaves out: they are slow for what they find, or need tools that few people have. */
@@ -406,11 +385,7 @@ if (what === "quick")
         : `\nNot tested, since it is not installed: ${[...missing].sort().join(", ")}.`
     }`,
   );
-for (const [how, all] of [
-  ["Failed beside others, passed alone", shaky],
-  ["Failed", failures],
-])
-  for (const { file, name, reason } of all)
-    console.log(`\n${how}: ${file === undefined ? "" : `${file}: `}${name}\n${reason}`);
+for (const { file, name, reason } of failures)
+  console.log(`\nFailed: ${file === undefined ? "" : `${file}: `}${name}\n${reason}`);
 console.log(`\n${totals.pass} passed, ${totals.fail} failed`);
 process.exit(totals.fail === 0 ? 0 : 1);
