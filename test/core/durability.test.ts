@@ -168,12 +168,31 @@ describe("the mirrors that a writer audits", () => {
     for (const one of [good, none]) roll.hear(one, nowS);
     const isHeld = (): readonly boolean[] => roll.rows().map((row) => row.isHeld);
     roll.saw(good.key, "right", nowS);
-    for (let i = 0; i < 2; i++) for (const { key } of [good, none]) roll.saw(key, "missing", nowS);
+    for (let i = 0; i < 2; i++)
+      for (const { key } of [good, none]) roll.saw(key, "unreachable", nowS);
     assert.deepEqual(isHeld(), [true, false]);
-    for (const { key } of [good, none]) roll.saw(key, "missing", nowS);
-    assert.deepEqual(isHeld(), [false], "a mirror that never passed is forgotten");
+    for (const { key } of [good, none]) roll.saw(key, "unreachable", nowS);
+    assert.deepEqual(isHeld(), [false], "a mirror that never responded is forgotten");
     assert.ok(roll.isSilent(good.key));
     roll.saw(good.key, "right", nowS);
+    assert.deepEqual(isHeld(), [true]);
+  });
+
+  test("a mirror that restarts and lags before its first passed audit is not forgotten", () => {
+    const roll = new AuditRoll(60);
+    const slow = mirror("slow");
+    roll.hear(slow, nowS);
+    const outcomes = [
+      "unreachable",
+      "unreachable",
+      "nothing to ask",
+      "missing",
+      "missing",
+    ] as const;
+    for (const outcome of outcomes) roll.saw(slow.key, outcome, nowS);
+    const isHeld = (): readonly boolean[] => roll.rows().map((row) => row.isHeld);
+    assert.deepEqual([isHeld(), roll.isSilent(slow.key)], [[false], false]);
+    roll.saw(slow.key, "right", nowS);
     assert.deepEqual(isHeld(), [true]);
   });
 
@@ -192,7 +211,7 @@ describe("the mirrors that a writer audits", () => {
     for (let i = 0; i < 2 * limits.auditedMirrorsMax; i++) {
       const dead = mirror(`d${i}`);
       roll.hear(dead, nowS);
-      roll.saw(dead.key, "missing", nowS);
+      roll.saw(dead.key, "unreachable", nowS);
     }
     const late = mirror("late");
     roll.hear(late, nowS);

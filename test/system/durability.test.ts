@@ -3,9 +3,9 @@ import { randomBytes } from "node:crypto";
 import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { type HostProcess, type Net, startNet, until } from "../support/net.ts";
+import { type Net, until } from "../support/net.ts";
 import { publishText } from "../support/publishing.ts";
-import { convictedAt } from "../support/repute.ts";
+import { convictedAt, startTuned } from "../support/repute.ts";
 
 interface Report {
   readonly reports: number;
@@ -19,27 +19,16 @@ const settings = {
   SMALTI_DURABILITY_ROOM: "1GB",
 };
 const large = randomBytes(400_000);
-const holdsLeft = { SMALTI_MIRROR_TREES: '["left"]' };
-
-/** Starts a host with additional settings, given as environment variables. */
-async function startWith(host: HostProcess, more: Readonly<Record<string, string>>): Promise<void> {
-  Object.assign(process.env, more);
-  try {
-    await host.start();
-  } finally {
-    for (const name of Object.keys(more)) delete process.env[name];
-  }
-}
 
 describe("audits of the copies of each tree", () => {
   let net: Net;
 
   before(async () => {
     Object.assign(process.env, settings);
-    net = await startNet({ writers: 4, readers: 3, liars: new Map([["r2", "corrupt"]]) });
-    const part = net.host("r1");
-    await part.end();
-    await startWith(part, holdsLeft);
+    const liars = new Map([["r2", "corrupt"]] as const);
+    net = await startTuned({ writers: 4, readers: 3, liars }, ({ host }) =>
+      host.name === "r1" ? '\n[mirror]\ntrees = ["left"]\n' : "",
+    );
   });
   after(async () => {
     for (const name of Object.keys(settings)) delete process.env[name];
@@ -48,16 +37,18 @@ describe("audits of the copies of each tree", () => {
 
   const report = async (...args: string[]): Promise<Report> =>
     JSON.parse((await net.run("durability", ...args, "-o", "json")).stdout) as Report;
-  const copiesAre = (left: number, right: number, why: string): Promise<void> =>
-    until(
+  async function copiesAre(left: number, right: number, why: string): Promise<void> {
+    let last: Report | undefined;
+    await until(
       async () => {
-        const { copies } = await report();
-        const [one, other] = copies.map(({ newest }) => newest);
+        last = await report();
+        const [one, other] = last.copies.map(({ newest }) => newest);
         return one === left && other === right;
       },
       60_000,
-      why,
+      () => `${why} (last report: ${JSON.stringify(last)})`,
     );
+  }
 
   test("writers audit mirrors, and convict one that signs a wrong answer", async () => {
     await publishText(net, { tree: "left", name: "a.txt", text: "left\n" });
@@ -67,11 +58,7 @@ describe("audits of the copies of each tree", () => {
     await writeFile(join(directory, "large"), large);
     await net.must("publish", directory, "right");
     const { nodeKey } = await net.host("r2").status();
-    await until(
-      async () => (await convictedAt(net.writers, nodeKey).catch(() => [])).length > 0,
-      60_000,
-      "the writers have convicted the corrupt mirror",
-    );
+    await convictedAt(net.writers, nodeKey, 60_000);
     const { mirrors } = await report();
     const { http } = net.host("r2");
     assert.ok(!mirrors.some(({ url, isHeld }) => url === http && isHeld));
@@ -82,12 +69,12 @@ describe("audits of the copies of each tree", () => {
     const { http } = net.host("r1");
     const found = await fetch(`${http}/right/b.txt`, { redirect: "manual" });
     assert.equal(await found.text(), "right\n");
-    const through = await report("--from", net.host("r0").http);
-    assert.deepEqual(
-      [through.reports, through.copies.length],
-      [4, 2],
-      "a reader relays the writers' reports",
-    );
+    // A reader gives each writer three seconds, and asks again later.
+    const relaysAll = async (): Promise<boolean> => {
+      const { reports, copies } = await report("--from", net.host("r0").http);
+      return reports === 4 && copies.length === 2;
+    };
+    await until(relaysAll, 60_000, "a reader relays the writers' reports");
     const told = await net.must("durability", "--copies", "6", "--mirrors");
     assert.match(told, /everything survives the loss of any 5 mirrors/);
     assert.match(told, /left right/);

@@ -105,7 +105,8 @@ export class Auditor implements Service {
     const { key, url: http } = record;
     const { reach } = neighbours;
     const height = await heightOf(record, { signal, reach });
-    if (height === undefined || height < this.#settled) return "missing";
+    if (height === undefined) return "unreachable";
+    if (height < this.#settled) return "missing";
     const writer = network.writers.find(({ nodeKey }) => nodeKey === key);
     const host = { name: writer?.name ?? "a reader", http, nodeKey: key };
     const questions = await this.#questions(record, height);

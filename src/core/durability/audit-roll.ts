@@ -2,15 +2,18 @@ import { assert, defined, limits, type PublicKey } from "../base/index.ts";
 import { isCurrent, type MirrorRecord, placeOf, type SignedRecord } from "../broadcast/index.ts";
 import type { AuditRow } from "./report.ts";
 
-/** Result of an audit. `missing`: the mirror did not answer or lacks something, which proves nothing. */
-export type AuditOutcome = "right" | "missing" | "nothing to ask";
+/**
+ * Result of an audit. `unreachable`: the mirror did not respond at its address. `missing`: it is behind or lacks
+ * something. Neither proves anything.
+ */
+export type AuditOutcome = "right" | "missing" | "unreachable" | "nothing to ask";
 
 /**
- * A mirror that fails this many audits in a row does not count as holding anything. If it never passed one, it is
+ * A mirror that fails this many audits in a row does not count as holding anything. If it never responded, it is
  * forgotten.
  */
 const missesMax = 3;
-/** A mirror that once passed is forgotten after this many failed audits in a row. */
+/** A mirror that once responded is forgotten after this many failed audits in a row. */
 const forgottenAfter = 100;
 
 /** A newcomer's first audit comes after the usual interval divided by this. */
@@ -23,6 +26,7 @@ interface Known {
   misses: number;
   dueS: number;
   isAsked: boolean;
+  hasResponded: boolean;
 }
 
 /**
@@ -70,6 +74,7 @@ export class AuditRoll {
       misses: 0,
       dueS,
       isAsked: false,
+      hasResponded: false,
     });
     assert(this.#known.size <= limits.auditedMirrorsMax, "the roll is bounded");
   }
@@ -107,9 +112,10 @@ export class AuditRoll {
     if (known === undefined) return;
     assert(known.misses < forgottenAfter, "a mirror that always fails is forgotten");
     known.isAsked = true;
+    known.hasResponded ||= outcome !== "unreachable";
     if (outcome === "nothing to ask") return;
     if (outcome === "right") Object.assign(known, { rightS: nowS, misses: 0 });
-    else if (++known.misses >= (known.rightS === 0 ? missesMax : forgottenAfter))
+    else if (++known.misses >= (known.hasResponded ? forgottenAfter : missesMax))
       this.#known.delete(key);
   }
 
@@ -120,7 +126,8 @@ export class AuditRoll {
 
   /** Whether a mirror that once passed has failed its latest audits. */
   isSilent(key: PublicKey): boolean {
-    return (this.#known.get(key)?.misses ?? 0) >= missesMax;
+    const known = this.#known.get(key);
+    return known !== undefined && known.rightS > 0 && known.misses >= missesMax;
   }
 
   /** Rows of a report. Mirrors that hold something come first, since a report may be too short for all. */
