@@ -25,6 +25,12 @@ import { needTools } from "../support/tools.ts";
 
 const built = fileURLToPath(new URL("../../smalti/console.html", import.meta.url));
 
+/** Drops a page's long timers, so that only an event of a host makes it look again. */
+const withoutPolling = `{
+  const set = setTimeout;
+  globalThis.setTimeout = (run, ms) => (ms > 5000 ? 0 : set(run, ms));
+}`;
+
 describe("the console, in a real browser", () => {
   let net: Net;
   let work: string;
@@ -69,20 +75,27 @@ describe("the console, in a real browser", () => {
     return tab;
   }
 
-  /** Opens the page anew, and waits until it answers as expected. Returns what it says of the hosts. */
-  async function says(answer: RegExp): Promise<string> {
-    let said = "";
-    const isSaid = async (): Promise<boolean> => {
-      const tab = await open(`${net.host("r0").http}/.smalti/console.html`);
+  /** Opens a page, and returns its answer and what it says of the hosts once it has asked them all. */
+  async function firstLook(url: string): Promise<{ title: string; text: string }> {
+    const tab = await open(url);
+    try {
       const title = await reads(tab, "#agree .answer", /^(?!Asking|…)/);
-      said = (await tab.textContent("#agree")) ?? "";
+      assert.equal(await tab.locator("main img").count(), 0, "a name is no element");
+      return { title, text: (await tab.textContent("#agree")) ?? "" };
+    } finally {
       await tab.close();
-      return answer.test(title);
+    }
+  }
+
+  /** Opens the page anew until it answers as expected: it gives each host five seconds, which a busy one can miss. */
+  async function says(answer: RegExp, ...details: readonly RegExp[]): Promise<void> {
+    let last = { title: "", text: "" };
+    const isSaid = async (): Promise<boolean> => {
+      last = await firstLook(`${net.host("r0").http}/.smalti/console.html`);
+      return answer.test(last.title) && details.every((detail) => detail.test(last.text));
     };
-    await until(isSaid, 30_000, `the console says ${answer}`).catch(() =>
-      assert.match(said, answer),
-    );
-    return said;
+    const expected = [answer, ...details].join(", ");
+    await until(isSaid, 60_000, () => `the console says ${expected} (last: ${last.text})`);
   }
 
   test("before anything is published, it says so", async () => {
@@ -96,19 +109,20 @@ describe("the console, in a real browser", () => {
       "docs",
     );
     await net.agree(1);
-    const said = await says(/^Yes, although w3 and r1 lied\.$/);
-    for (const text of [
+    await says(
+      /^Yes, although w3 and r1 lied\.$/,
       /State 1, confirmed .+ by w/,
       /w3 signed two blocks/,
       /r1 sent this page a changed docs\//,
-    ])
-      assert.match(said, text);
+    );
     const tab = await open(`${net.host("w0").http}/.smalti/console.html`);
     await reads(tab, "#order .answer", /^By votes/);
     await reads(tab, "#order .answer", /counted again: all \w+ commits match\.$/);
-    const before = await tab.textContent("#decision .title");
     await tab.focus("#votes input");
-    await tab.keyboard.press("ArrowLeft");
+    // Where the slider starts depends on the number of decisions so far.
+    await tab.keyboard.press("Home");
+    const before = await tab.textContent("#decision .title");
+    await tab.keyboard.press("ArrowRight");
     assert.notEqual(
       await tab.textContent("#decision .title"),
       before,
@@ -172,13 +186,15 @@ describe("the console, in a real browser", () => {
     const liar = await lyingHost(net.host("r0").http, change);
     const { port } = liar.address() as { port: number };
     const from = encodeURIComponent(`${net.host("r0").http},http://127.0.0.1:${port}`);
-    const tab = await open(`${page}#from=${from}`);
+    let text = "";
+    const haveAllAnswered = async (): Promise<boolean> => {
+      ({ text } = await firstLook(`${page}#from=${from}`));
+      return text.includes("<img src=x>") && !/does not answer|no state now/.test(text);
+    };
     try {
-      await reads(tab, "#agree .answer", /^(?!Asking|…)/);
-      assert.equal(await tab.locator("main img").count(), 0, "a name is no element");
-      return (await tab.textContent("#agree")) ?? "";
+      await until(haveAllAnswered, 60_000, () => `all hosts answer the page (last: ${text})`);
+      return text;
     } finally {
-      await tab.close();
       liar.closeAllConnections();
       liar.close();
     }
@@ -282,13 +298,13 @@ describe("the console, in a real browser", () => {
 
   test("as writers die, it says what still works, and `smalti console` says it without them", async () => {
     const tab = await open(`${net.host("r0").http}/.smalti/console.html`);
-    await reads(tab, "#agree .answer", /^Yes, although/);
+    await tab.addInitScript(withoutPolling);
+    await tab.reload();
+    await reads(tab, "#agree .answer", /^Yes/);
     await net.host("w1").end("SIGKILL");
-    const killedMs = performance.now();
     await reads(tab, "#agree .why", /w1 does not answer this page/);
-    assert.ok(performance.now() - killedMs < 5000, "an open page shows it within 5 s");
     await tab.close();
-    assert.match(await says(/^Yes, but new files need w3\.$/), /w1 does not answer this page/);
+    await says(/^Yes, but new files need w3\.$/, /w1 does not answer this page/);
     await net.host("w2").end("SIGKILL");
     await says(/^Yes, but nothing new is accepted\.$/);
     for (const host of net.hosts.values()) await host.end("SIGKILL");

@@ -8,10 +8,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createTestnet } from "../../src/app/setup/index.ts";
 import { Appender } from "../support/appender.ts";
 import { readOrder } from "../support/load.ts";
-import { type HostProcess, Net } from "../support/net.ts";
+import { type HostProcess, Net, until } from "../support/net.ts";
 import { signedBlocks } from "../support/signed-blocks.ts";
 
 const cuts = 5;
+const acksPerCut = 6;
 
 function run(command: string, ...args: string[]): void {
   execFileSync(command, args, { stdio: ["ignore", "ignore", "pipe"] });
@@ -69,7 +70,10 @@ async function cutAgainAndAgain(directory: string, tell: (text: string) => void)
       await host.start();
       appender.isOver = false;
       const running = appender.run(host);
-      await sleep(700 + 230 * cut);
+      const goal = appender.acked.size + acksPerCut;
+      await until(() => appender.acked.size >= goal, 60_000, "the host makes progress");
+      // Each cut hits another moment of the host's work.
+      await sleep(230 * cut);
       process.kill(host.pid, "SIGSTOP");
       const told = new Map(appender.acked);
       run("cp", "--sparse=always", image, copy);
@@ -88,7 +92,6 @@ async function cutAgainAndAgain(directory: string, tell: (text: string) => void)
     const order = await readOrder(host, Math.max(...acked.values()) + 1);
     for (const [text, index] of acked) assert.equal(order[index], text, `"${text}" is at ${index}`);
     tell(`${acked.size} messages were acknowledged before ${cuts} cuts, and all are there`);
-    assert.ok(acked.size > 5 * cuts, "it made progress");
     await host.end();
     assert.deepEqual((await signedBlocks(net)).twins, []);
   } finally {
