@@ -6,6 +6,7 @@ import { benchCommand } from "./command.ts";
 import { benchConsensus } from "./consensus.ts";
 import { benchArrivals, benchBoundaries } from "./epochs.ts";
 import { benchFailing } from "./failing.ts";
+import { benchFlood } from "./flood.ts";
 import { benchFloor } from "./floor.ts";
 import { benchFollowers, benchGrowth, benchLarge } from "./hosts.ts";
 import { benchLight } from "./light.ts";
@@ -32,6 +33,8 @@ const { values, positionals } = parseArgs({
     readers: { type: "string", default: "60" },
     /** For `broadcast`: compares consensus algorithms instead; names separated by commas, or `all`. */
     consensus: { type: "string" },
+    /** For `flood`: the `main.js` of another build, to measure that one instead. */
+    program: { type: "string" },
   },
 });
 // Node 20 reads all these certificates at each start, which takes twice as long as the start itself. Nothing here needs them.
@@ -54,6 +57,13 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
         ? { files: 200, large: 2, largeBytes: MiB }
         : { files: 10_000, large: 8, largeBytes: 128 * MiB },
     ),
+  flood: () =>
+    benchFlood({
+      ...(isSmall
+        ? { connections: 4, heights: 3, files: 20, runMs: 100 }
+        : { connections: 300, heights: 1000, files: 5000, runMs: 3000 }),
+      program: values.program,
+    }),
   floor: () => (isSmall ? benchFloor(2, MiB) : benchFloor(8, 128 * MiB)),
   command: () => benchCommand(isSmall ? 1 : 41),
   uplink: () =>
@@ -97,6 +107,7 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
 const usual = [
   "broadcast",
   "mirror",
+  "flood",
   "floor",
   "command",
   "uplink",

@@ -17,6 +17,7 @@ const slow = [
   "growth",
   "broadcast",
   "mirror",
+  "flood",
   "floor",
   "command",
   "uplink",
@@ -49,6 +50,7 @@ const checks: Readonly<Record<string, (rows: readonly Row[]) => void>> = {
       rows.every((row) => Number(row["answers"]) > 0),
       "the followers got answers",
     ),
+  flood: (rows) => assert.ok(rows.every((row) => Number(row["servedPerS"]) > 0)),
   growth: (rows) => assert.equal(rows.at(-1)?.["heights"], 10),
   broadcast: (rows) => assert.ok(rows.every((row) => Number(row["messagesPerS"]) > 0)),
   boundaries: (rows) => {
