@@ -6,11 +6,16 @@ import {
   type NeighbourReport,
   type PossessionQuestion,
   refuseCode,
+  runFairly,
 } from "../gateway/index.ts";
+import { FairLimiter } from "../pace/index.ts";
 import type { AuditReports } from "./audit-reports.ts";
 import type { EvidenceDesk } from "./evidence-desk.ts";
 import type { MirrorList } from "./mirror-list.ts";
 import type { PossessionDesk } from "./possession-desk.ts";
+
+/** Possession proofs whose content is read and hashed at the same time. */
+const proofsAtOnce = 8;
 
 interface Duties {
   readonly evidence: EvidenceDesk;
@@ -46,12 +51,14 @@ export function accountabilityRoutes(server: FastifyInstance, now: () => Duties)
   server.post("/.smalti/v1/pardons", async (request, reply) =>
     answer(reply, now().evidence.pardon(bodyOf(request))),
   );
+  const proofs = new FairLimiter(proofsAtOnce);
   server.get("/.smalti/v1/possession/:digest", async (request, reply) => {
     const { digest } = request.params as { digest: string };
     const question = questionIn(request.query as Record<string, unknown>);
     if (!isDigest(digest) || question === undefined)
       return refuseCode(reply, "BAD_REQUEST", "digest and nonce must be 64 hex digits each");
-    return answer(reply, await now().possession.answer(digest, question));
+    const proof = await runFairly(request, proofs, () => now().possession.answer(digest, question));
+    return answer(reply, proof);
   });
   server.get("/.smalti/v1/audits/:writer", async (request, reply) => {
     const { writer } = request.params as { writer: string };

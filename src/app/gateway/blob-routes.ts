@@ -3,6 +3,7 @@ import { type Digest, isDigest, limits, toBase64 } from "../../core/base/index.t
 import { bulkHead } from "../http/index.ts";
 import { refuseCode } from "./answers.ts";
 import { ChunkLists } from "./chunk-lists.ts";
+import { clientOf } from "./fair-share.ts";
 import type { GatewayHost } from "./host-api.ts";
 import { sendMany } from "./large-answers.ts";
 import { sendBlob } from "./send-blob.ts";
@@ -41,7 +42,10 @@ export function blobRoutes(server: FastifyInstance, now: () => GatewayHost): voi
     const { digest } = request.params as { digest: string };
     // The list of an arriving blob is only a publisher's word.
     const isStored = isDigest(digest) && now().blobs.has(digest);
-    const list = isDigest(digest) ? await chunksOf(now(), chunkLists, digest) : undefined;
+    const client = clientOf(request);
+    const list = isDigest(digest)
+      ? await chunksOf(now(), chunkLists, { digest, client })
+      : undefined;
     if (list === undefined)
       return refuseCode(reply, "NOT_FOUND", "no blob of several chunks has that digest here");
     return reply
@@ -76,12 +80,12 @@ function digestsOf(request: FastifyRequest): readonly Digest[] | undefined {
 async function chunksOf(
   host: GatewayHost,
   lists: ChunkLists,
-  digest: Digest,
+  { digest, client }: { readonly digest: Digest; readonly client: string },
 ): Promise<Uint8Array | undefined> {
   const size = host.blobs.size(digest);
   const known = host.neighbours.chunksOf(digest);
   if (size === undefined || known !== undefined) return known;
-  return size > limits.blobChunkBytes ? lists.of(host.blobs, { digest, size }) : undefined;
+  return size > limits.blobChunkBytes ? lists.of(host.blobs, { digest, size }, client) : undefined;
 }
 
 /** Yields the stored nodes among `digests`, each once, up to `bulkBytesMax`, at the pace of the client. */

@@ -1,7 +1,7 @@
 import type { Digest } from "../../core/base/index.ts";
 import type { BlobStore } from "../../io/ports/index.ts";
 import { ChunkSums } from "../client/index.ts";
-import { Limiter } from "../pace/index.ts";
+import { FairLimiter } from "../pace/index.ts";
 
 /** Cached lists. Each takes 32 bytes for each chunk. */
 const keptMax = 64;
@@ -10,15 +10,18 @@ const keptMax = 64;
 export class ChunkLists {
   readonly #lists = new Map<Digest, Promise<Uint8Array>>();
   /** Few at once, because each reads a whole blob. */
-  readonly #making = new Limiter(2);
+  readonly #making = new FairLimiter(2);
 
   of(
     blobs: Pick<BlobStore, "lend">,
     { digest, size }: { readonly digest: Digest; readonly size: number },
+    client: string,
   ): Promise<Uint8Array> {
     const known = this.#lists.get(digest);
     if (known !== undefined) return known;
-    const list = this.#making.run(() => compute(blobs.lend(digest, { start: 0, end: size })));
+    const list = this.#making.run(client, () =>
+      compute(blobs.lend(digest, { start: 0, end: size })),
+    );
     this.#lists.set(digest, list);
     list.catch(() => this.#lists.delete(digest));
     for (const [oldest] of this.#lists) {

@@ -4,7 +4,8 @@ import { type Digest, fromHex, toBase64 } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import type { DirectoryStore } from "../../core/mirror/index.ts";
 import { readAll } from "../http/index.ts";
-import { Limiter, runInSlices } from "../pace/index.ts";
+import { FairLimiter, runInSlices } from "../pace/index.ts";
+import { clientOf, nextTurn } from "./fair-share.ts";
 import { isFresh } from "./preconditions.ts";
 import { baseOf } from "./references.ts";
 import type { TreeHost } from "./tree-host.ts";
@@ -68,7 +69,11 @@ export async function sendView(
   const directory = `${base}${viewed.directory}`;
   const text =
     viewed.view === "packument"
-      ? await packuments.fill(viewed, directory, { directories: host.archive.directories, read })
+      ? await packuments.fill(viewed, directory, {
+          directories: host.archive.directories,
+          read,
+          request,
+        })
       : await cargoConfig(viewed, directory, read);
   if (text === undefined) return false;
   const bytes = Buffer.from(text);
@@ -93,8 +98,9 @@ const keptMax = 64 * 1024 * 1024;
 /** Overhead of a cached template, in characters. */
 const entryLength = 1024;
 
-/** Where a packument and the names of its tarballs are read. */
+/** Where a packument and the names of its tarballs are read, and for which request. */
 interface Source {
+  readonly request: FastifyRequest;
   readonly directories: DirectoryStore;
   readonly read: () => Promise<string | undefined>;
 }
@@ -107,17 +113,19 @@ class Packuments {
   /** `undefined` for a file that is no packument. */
   readonly #kept = new Map<string, Promise<string | undefined>>();
   /** One at a time, because parsing takes many times the memory of the file. */
-  readonly #making = new Limiter(1);
+  readonly #making = new FairLimiter(1);
   #length = 0;
 
   async fill(viewed: Viewed, directory: string, source: Source): Promise<string | undefined> {
     const key = `${viewed.digest} ${viewed.tarballs}`;
-    const made = this.#kept.get(key) ?? this.#make(key, viewed, source);
-    return (await made)?.replaceAll(placeholder, () => directory);
+    const template = await (this.#kept.get(key) ?? this.#make(key, viewed, source));
+    // All requests that waited for the template would otherwise fill it in at once.
+    await nextTurn(source.request);
+    return template?.replaceAll(placeholder, () => directory);
   }
 
   #make(key: string, { tarballs }: Viewed, source: Source): Promise<string | undefined> {
-    const made = this.#making.run(async () => {
+    const made = this.#making.run(clientOf(source.request), async () => {
       const stored = await source.read();
       if (stored !== undefined) return packumentHere(stored, source.directories, tarballs);
       this.#kept.delete(key);

@@ -83,6 +83,8 @@ export interface FollowedSoFar {
   readonly known: number | undefined;
   /** Whether the follower only wants to know this host's progress, once that is ahead of its own. */
   readonly isLazy?: boolean;
+  /** The client that the work for this follower is charged to. */
+  readonly client: string;
 }
 
 /** The neighbours of a host, as it sees them. */

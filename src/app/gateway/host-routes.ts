@@ -1,10 +1,12 @@
 import type { FastifyInstance } from "fastify";
 import { isDigest } from "../../core/base/index.ts";
+import { FairLimiter } from "../pace/index.ts";
 import type { HeadProof } from "../store/index.ts";
 import { natural, refuseCode, sendBytes } from "./answers.ts";
+import { clientOf, nextTurn, runFairly } from "./fair-share.ts";
 import type { FollowedSoFar, GatewayHost } from "./host-api.ts";
 import { receiptOf } from "./receipt.ts";
-import { originOf, Waiters } from "./waiters.ts";
+import { Waiters } from "./waiters.ts";
 
 /** Serves the genesis, the status and the news of a host, and the outcome of updates. */
 export function hostRoutes(server: FastifyInstance, now: () => GatewayHost): void {
@@ -23,6 +25,7 @@ export function hostRoutes(server: FastifyInstance, now: () => GatewayHost): voi
     if (!isDigest(id)) return refuseCode(reply, "BAD_REQUEST", "an update's id is 64 hex digits");
     return waiters.run(request, reply, async (wait) => {
       await now().settled(id, wait);
+      if (wait.ms > 0) await nextTurn(request);
       return reply.header("cache-control", "no-store").send(receiptOf(now(), id));
     });
   });
@@ -34,7 +37,10 @@ function headRoute(server: FastifyInstance, now: () => GatewayHost): void {
     const query = request.query as { height?: string; after?: string };
     return waiters.run(request, reply, async (wait) => {
       const after = natural(query.after);
-      if (after !== undefined) await now().nextHead(after, wait);
+      if (after !== undefined) {
+        await now().nextHead(after, wait);
+        await nextTurn(request);
+      }
       const height = natural(query.height);
       const proof = headProof(now(), height);
       if (proof === undefined)
@@ -63,6 +69,7 @@ function headProof(host: GatewayHost, height: number | undefined): HeadProof | u
 
 function followRoute(server: FastifyInstance, now: () => GatewayHost): void {
   const waiters = new Waiters();
+  const outlines = new FairLimiter(1);
   server.get("/.smalti/v1/commits", async (request, reply) => {
     const query = request.query as Readonly<Record<string, string | undefined>>;
     const [commit, size] = [natural(query["after"]), natural(query["size"] ?? "0")];
@@ -70,14 +77,16 @@ function followRoute(server: FastifyInstance, now: () => GatewayHost): void {
     if (commit === undefined || size === undefined || leaseS === undefined)
       return refuseCode(reply, "BAD_REQUEST", "after, size and lease must be numbers");
     const { by, tell } = query;
-    if (tell === "headers") return sendBytes(reply, await now().outline(commit));
-    if (by !== undefined && !now().neighbours.takes(by.slice(0, 64), originOf(request.ip)))
+    if (tell === "headers")
+      return sendBytes(reply, await runFairly(request, outlines, () => now().outline(commit)));
+    const client = clientOf(request);
+    if (by !== undefined && !now().neighbours.takes(by.slice(0, 64), client))
       return refuseCode(reply, "NO_PLACE", "no place for another follower; follow another host");
     const isLazy = tell === "progress";
     return waiters.run(request, reply, async (wait) => {
       return sendBytes(
         reply,
-        await now().follow({ commit, size, leaseS, isLazy, ...stageIn(query) }, wait),
+        await now().follow({ commit, size, leaseS, isLazy, client, ...stageIn(query) }, wait),
       );
     });
   });

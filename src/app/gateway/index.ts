@@ -11,6 +11,7 @@ export { blobRoutes } from "./blob-routes.ts";
 export { consolePage } from "./console-page.ts";
 export type { EpochReport, ProtocolStatus } from "./epoch-report.ts";
 export { eventsRoute } from "./events-route.ts";
+export { clientOf, runFairly } from "./fair-share.ts";
 export type {
   AppendedRecord,
   FilePlace,

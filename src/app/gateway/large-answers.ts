@@ -1,7 +1,8 @@
 import { Readable } from "node:stream";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { limits } from "../../core/base/index.ts";
-import { BusyError } from "../pace/index.ts";
+import { BusyError, FairLimiter } from "../pace/index.ts";
+import { runFairly } from "./fair-share.ts";
 import { type Flow, outflow } from "./outflow.ts";
 import { refuse } from "./refuse.ts";
 
@@ -44,14 +45,34 @@ async function* flowing(
   }
 }
 
+/** Pieces of bulk responses that are made at once. Any number may wait: a response that has begun must not fail. */
+const bulkPieces = new FairLimiter(8, Number.POSITIVE_INFINITY);
+
+/** Makes each piece in a turn of the client. */
+async function* inTurns(
+  request: FastifyRequest,
+  pieces: Generator<Buffer> | AsyncGenerator<Buffer>,
+): AsyncGenerator<Buffer> {
+  try {
+    for (;;) {
+      const piece = await runFairly(request, bulkPieces, () => pieces.next());
+      if (piece.done === true) return;
+      yield piece.value;
+    }
+  } finally {
+    await pieces.return(undefined);
+  }
+}
+
 /** Sends pieces at the pace of the client. */
 export function sendMany(
   request: FastifyRequest,
   reply: FastifyReply,
-  pieces: Iterable<Buffer> | AsyncIterable<Buffer>,
+  pieces: Generator<Buffer> | AsyncGenerator<Buffer>,
 ): FastifyReply {
   const flow = enterFlow(request, reply);
-  return flow === undefined ? refuseFlow(reply) : reply.send(Readable.from(flowing(pieces, flow)));
+  if (flow === undefined) return refuseFlow(reply);
+  return reply.send(Readable.from(flowing(inTurns(request, pieces), flow)));
 }
 
 function* chunksOf(bytes: Buffer): Generator<Buffer> {

@@ -1,6 +1,6 @@
 import { compareText, type Digest, type Steps } from "../../core/base/index.ts";
 import type { DirectoryStore, NamedEntry } from "../../core/mirror/index.ts";
-import { Limiter, runInSlices } from "../pace/index.ts";
+import { FairLimiter, runInSlices } from "../pace/index.ts";
 
 /** Entries of all cached listings, and entries of one page. */
 const keptMax = 500_000;
@@ -17,11 +17,20 @@ export interface ListingPage {
   readonly more: string | undefined;
 }
 
+/** Where a page of a listing starts, what its names must contain, and the client that the work is charged to. */
+export interface PageQuery {
+  readonly after?: string;
+  readonly find?: string;
+  readonly client?: string;
+}
+
 /** Lists directories in name order, page by page. Caches long listings by digest, so they are never stale. */
 export class Listings {
   readonly #made = new Map<Digest, Promise<readonly NamedEntry[]>>();
   /** One at a time, because each takes memory in proportion to its directory. */
-  readonly #making = new Limiter(1);
+  readonly #making = new FairLimiter(1);
+  /** One at a time, because each takes a time slice in every iteration of the event loop. */
+  readonly #searching = new FairLimiter(1);
   #kept = 0;
 
   /**
@@ -31,21 +40,26 @@ export class Listings {
   async page(
     directories: DirectoryStore,
     root: Digest | undefined,
-    { after = "", find = "" }: { readonly after?: string; readonly find?: string } = {},
+    { after = "", find = "", client = "" }: PageQuery = {},
   ): Promise<ListingPage> {
-    const all = root === undefined ? [] : await this.#of(directories, root);
-    const fitting = find === "" ? all : await runInSlices(containing(all, find));
+    const all = root === undefined ? [] : await this.#of(directories, root, client);
+    const search = (): Promise<NamedEntry[]> => runInSlices(containing(all, find));
+    const fitting = find === "" ? all : await this.#searching.run(client, search);
     const first = after === "" ? 0 : firstBehind(fitting, after);
     const entries = fitting.slice(first, first + pageEntriesMax);
     const isLast = first + entries.length >= fitting.length;
     return { entries, total: all.length, more: isLast ? undefined : entries.at(-1)?.name };
   }
 
-  async #of(directories: DirectoryStore, root: Digest): Promise<readonly NamedEntry[]> {
+  async #of(
+    directories: DirectoryStore,
+    root: Digest,
+    client: string,
+  ): Promise<readonly NamedEntry[]> {
     const known = this.#made.get(root);
     if (known !== undefined) return known;
     if (directories.count(root) <= shortMax) return directories.list(root);
-    const made = this.#making.run(() => runInSlices(directories.listing(root)));
+    const made = this.#making.run(client, () => runInSlices(directories.listing(root)));
     this.#made.set(root, made);
     made.then(
       ({ length }) => this.#keep(length),

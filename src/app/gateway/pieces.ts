@@ -23,11 +23,12 @@ export class Pieces {
   async of(
     blobs: TreeHost["blobs"],
     { digest, size, chunks }: Extract<Leaf, { kind: "file" }>,
+    client: string,
   ): Promise<FilePieces | undefined> {
     if (size === 0) return undefined;
     if (size <= limits.blobChunkBytes) return { length: size, sha256: [digest] };
     if (chunks === undefined || size > piecedBytesMax || !blobs.has(digest)) return undefined;
-    const list = await this.#lists.of(blobs, { digest, size }).catch(() => undefined);
+    const list = await this.#lists.of(blobs, { digest, size }, client).catch(() => undefined);
     if (list === undefined || chunksDigest(list) !== chunks) return undefined;
     const count = list.length / 32;
     const sha256 = Array.from({ length: count }, (_, i) =>

@@ -1,6 +1,8 @@
 import type { Socket } from "node:net";
 import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastify";
 import { InvariantError, limits } from "../../core/base/index.ts";
+import { BusyError } from "../pace/index.ts";
+import { shareFairly } from "./fair-share.ts";
 import { boundLongAnswers } from "./large-answers.ts";
 import { boundPipelines, mayAnswerError } from "./pipelines.ts";
 import { refuse } from "./refuse.ts";
@@ -80,6 +82,7 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
     if (hosts.length > 1) return refuse(reply, 400, "BAD_REQUEST", "more than one Host field");
     return undefined;
   });
+  shareFairly(server);
   // Small bodies arrive as buffers. Handlers read streams themselves.
   server.addContentTypeParser("application/octet-stream", { parseAs: "buffer" }, (_, body, done) =>
     done(null, body),
@@ -87,6 +90,7 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
   server.addContentTypeParser("application/vnd.smalti.stream", (_, __, done) => done(null));
   server.setErrorHandler((error: Error & { statusCode?: number }, _, reply) => {
     const status = error.statusCode ?? 500;
+    if (error instanceof BusyError) reply.header("retry-after", "2");
     return refuse(reply, status, codes.get(status) ?? "BAD_REQUEST", error.message);
   });
   server.setNotFoundHandler((request, reply) =>

@@ -2,9 +2,10 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import Negotiator from "negotiator";
 import { type Digest, limits } from "../../core/base/index.ts";
 import { type Entry, MissingNodeError } from "../../core/mirror/index.ts";
-import { Aside } from "../pace/index.ts";
+import { FairLimiter } from "../pace/index.ts";
 import { sendView, type Viewed, viewOf } from "./derived.ts";
 import { linkHeader, redirectAway, sendMetalink, sendMirrorList } from "./duplicates.ts";
+import { clientOf, runFairly } from "./fair-share.ts";
 import {
   cacheFor,
   type File,
@@ -17,7 +18,7 @@ import {
 } from "./file-headers.ts";
 import { HotFiles } from "./hot-files.ts";
 import { directoryPage, type ListedDirectory } from "./listing.ts";
-import { type ListingPage, Listings } from "./listings.ts";
+import { type ListingPage, Listings, type PageQuery } from "./listings.ts";
 import { redirectToTime } from "./memento.ts";
 import { isManifest, manifestHeaders, ociTree, refuseOci } from "./oci.ts";
 import { pagePolicy } from "./page.ts";
@@ -38,7 +39,7 @@ export function treeRoutes(
   const answers = new Map<string, FileAnswer>();
   const listings = new Listings();
   const pieces = new Pieces();
-  const pages = new Aside();
+  const pages = new FairLimiter(1);
   const hot = new HotFiles(server, now);
   server.route({
     method: ["GET", "HEAD"],
@@ -169,7 +170,7 @@ interface Call extends TreeExchange {
   /** Gets the bytes of a small file that is sent as a whole. */
   readonly keep?: (body: Buffer) => void;
   readonly listings: Listings;
-  readonly pages: Aside;
+  readonly pages: FairLimiter;
   readonly pieces: Pieces;
   readonly sign: AnswerSigner | undefined;
 }
@@ -241,12 +242,12 @@ function indexOf({ host, request, reply }: Exchange, place: Place): Index | unde
 /** Longest listing that shows dates. Each date is a lookup in the store. */
 const datedMax = 5000;
 
-/** Where a page of a listing starts, and what its names must contain. */
-function askedOf(request: FastifyRequest): { readonly after: string; readonly find: string } {
+function askedOf(request: FastifyRequest): Required<PageQuery> {
   const { after, find } = request.query as { after?: unknown; find?: unknown };
   return {
     after: typeof after === "string" ? after : "",
     find: typeof find === "string" ? find.trim().slice(0, limits.pathBytesMax) : "",
+    client: clientOf(request),
   };
 }
 
@@ -266,14 +267,16 @@ async function serveDirectory(
 }
 
 async function sendListing(
-  { host, reply, path, pages }: Exchange,
+  { host, request, reply, path, pages }: Exchange,
   place: Place,
   listing: ListingPage & Pick<ListedDirectory, "find" | "changedMs">,
 ): Promise<FastifyReply> {
   const { height, tsMs } = place.record;
   const names = path.split("/").filter((name) => name !== "");
   const { moniker } = host.status();
-  const page = await pages.run(() => directoryPage({ ...listing, names, height, tsMs, moniker }));
+  const page = await runFairly(request, pages, () =>
+    directoryPage({ ...listing, names, height, tsMs, moniker }),
+  );
   return reply
     .header("cache-control", cacheFor(place))
     .header("content-security-policy", pagePolicy)
@@ -332,7 +335,7 @@ async function sendMetalinkOf(call: Call, place: Place, rawPath: string): Promis
   if (host.duplicates === undefined || name === place.names.at(-1)) return false;
   const file = host.archive.entry(place.record, place.tree, [...place.names.slice(0, -1), name]);
   if (file?.kind !== "file") return false;
-  const pieces = await call.pieces.of(host.blobs, file);
+  const pieces = await call.pieces.of(host.blobs, file, clientOf(call.request));
   const about = { ...file, name, rawPath: rawPath.replace(/\.meta4$/, ""), pieces };
   sendMetalink(call, host.duplicates(), about);
   return true;

@@ -1,8 +1,9 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { type Digest, isDigest, limits, ok } from "../../core/base/index.ts";
 import type { Splice } from "../../io/ports/index.ts";
-import { answer, bodyOf, refuseCode } from "../gateway/index.ts";
+import { answer, bodyOf, refuseCode, runFairly } from "../gateway/index.ts";
 import { lent } from "../http/index.ts";
+import { FairLimiter } from "../pace/index.ts";
 import type { ApprovalDesk } from "./approval-desk.ts";
 import type { FetchDesk } from "./fetch-desk.ts";
 import type { Desk } from "./publish-desk.ts";
@@ -66,15 +67,21 @@ export function publishRoutes(
   server.get("/.smalti/v1/waiting", async (_, reply) =>
     reply.header("cache-control", "no-store").send(await now().waiting.report()),
   );
-  server.get(`${base}/:id/way`, async (request, reply) => {
-    const { id } = request.params as { id: string };
-    if (!isDigest(id)) return refuseCode(reply, "BAD_REQUEST", "an id must be 64 hex digits");
-    return answer(reply, await now().ways.of(id));
-  });
+  timelineRoute(server, () => now().ways);
   server.post("/.smalti/v1/approvals", records, (request, reply) =>
     answer(reply, now().approvals.approve(bodyOf(request))),
   );
   contentRoutes(server, on);
+}
+
+function timelineRoute(server: FastifyInstance, now: () => Ways): void {
+  // Each request reads many batches.
+  const searches = new FairLimiter(1);
+  server.get(`${base}/:id/way`, async (request, reply) => {
+    const { id } = request.params as { id: string };
+    if (!isDigest(id)) return refuseCode(reply, "BAD_REQUEST", "an id must be 64 hex digits");
+    return answer(reply, await runFairly(request, searches, () => now().of(id)));
+  });
 }
 
 function contentRoutes(server: FastifyInstance, on: (handle: DeskHandler) => Handler): void {

@@ -6,7 +6,6 @@ import {
   messagesOf,
 } from "../../core/consensus/index.ts";
 import { decodeLeaf, messageKinds, readHeld } from "../../core/mirror/index.ts";
-import { Limiter } from "../pace/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 
 /** One step of an update, at an order time in POSIX milliseconds. */
@@ -39,19 +38,13 @@ interface WayParts {
 /** Tells how an update that is done came through the order: it is read from the batches. */
 export class Ways {
   readonly #of: WayParts;
-  /** Each question reads many batches. */
-  readonly #one = new Limiter(1);
 
   constructor(of: WayParts) {
     this.#of = of;
   }
 
-  /** Faults: NOT_FOUND for an update that is not done, or was done too long ago. Throws BusyError. */
-  of(id: Digest): Promise<Result<Way>> {
-    return this.#one.run(() => this.#find(id));
-  }
-
-  async #find(id: Digest): Promise<Result<Way>> {
+  /** Faults: NOT_FOUND for an update that is not done, or was done too long ago. */
+  async of(id: Digest): Promise<Result<Way>> {
     const { archive, store } = this.#of;
     const outcome = archive.outcome(id);
     if (outcome === undefined) return fail("NOT_FOUND", "no update with this id is done");

@@ -1,7 +1,7 @@
 import type { FastifyInstance, FastifyReply } from "fastify";
 import { type Digest, isDigest, isRegisterName, limits } from "../../core/base/index.ts";
-import { answer, bodyOf, refuseCode, Waiters } from "../gateway/index.ts";
-import { Limiter } from "../pace/index.ts";
+import { answer, bodyOf, clientOf, refuseCode, Waiters } from "../gateway/index.ts";
+import { FairLimiter } from "../pace/index.ts";
 import type { OwnRegisters } from "./own-registers.ts";
 
 /** Requests that this host relays to a quorum at once. Others wait for their turn. */
@@ -28,10 +28,10 @@ export function registerRoutes(server: FastifyInstance, now: () => OwnRegisters)
         .send(Buffer.from(buffer, byteOffset, byteLength));
     }),
   );
-  const relay = new Limiter(relayedAtOnce);
-  const lists = new Limiter(listsAtOnce);
+  const relay = new FairLimiter(relayedAtOnce);
+  const lists = new FairLimiter(listsAtOnce);
   const told = (reply: FastifyReply, work: () => Promise<object>): Promise<FastifyReply> =>
-    relay.run(async () => {
+    relay.run(clientOf(reply.request), async () => {
       try {
         return reply.header("cache-control", "no-store").send(await work());
       } catch (error) {
@@ -43,7 +43,9 @@ export function registerRoutes(server: FastifyInstance, now: () => OwnRegisters)
   server.get("/.smalti/registers.json", (request, reply) => {
     const { prefix = "" } = request.query as { prefix?: unknown };
     if (typeof prefix !== "string") return refuseCode(reply, "BAD_REQUEST", "give one prefix only");
-    return lists.run(() => told(reply, async () => ({ registers: await now().list(prefix) })));
+    return lists.run(clientOf(request), () =>
+      told(reply, async () => ({ registers: await now().list(prefix) })),
+    );
   });
   server.get("/.smalti/register/*", async (request, reply) => {
     const name = (request.params as { "*": string })["*"];

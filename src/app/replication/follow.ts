@@ -70,6 +70,6 @@ export class Follow {
     await this.#news.until(hasNews, wait);
     if (after.isLazy === true) return ok(encodeProgress(this.progress));
     const note = isOwn && isNewer() ? head()?.note : undefined;
-    return ok(await this.#answers.after(after.commit, note));
+    return ok(await this.#answers.after(after.commit, note, after.client));
   }
 }

@@ -219,6 +219,8 @@ export const limits = {
   httpFlowsMax: 1024,
   /** Requests of one connection that are processed at once. The host stops reading from it meanwhile. */
   httpPipelinedMax: 64,
+  /** Connections of one client (IPv4 address or IPv6 /64) whose request waits for its turn. One more gets a 503. */
+  httpQueuedPerClientMax: 2048,
   /** Message in the error answer of another host, in bytes. The rest is cut off. */
   errorMessageBytesMax: 1000,
   /** Headers of one HTTP request, in bytes. A request with longer ones is refused. */
