@@ -188,6 +188,28 @@ describe("the protocol version", () => {
     assert.equal(networks[0]?.group, first.group);
   });
 
+  test("stays when somebody adds a publisher to the genesis by hand", () => {
+    const json = JSON.parse(formatGenesis({ ...genesis, protocol: 2 }));
+    const added = { key: key("publisher"), name: "p", trees: ["*"] };
+    const lists = [
+      [added, ...json.publishers],
+      [...json.publishers, added],
+    ];
+    const networks = lists.map((publishers) =>
+      parseGenesis(JSON.stringify({ ...json, publishers }), "genesis"),
+    );
+    assert.deepEqual(
+      networks.map((network) => initialState(network).protocol),
+      [2, 2],
+    );
+    // Released clients hash the list as the file has it.
+    assert.deepEqual(
+      networks.map((network) => JSON.parse(formatGenesis(network.genesis)).publishers),
+      lists,
+    );
+    assert.notEqual(networks[0]?.group, networks[1]?.group);
+  });
+
   test("that this release lacks names the release that is needed", () => {
     const { newest } = protocolVersions;
     assert.equal(unsupportedProtocol({ protocol: newest }), undefined);

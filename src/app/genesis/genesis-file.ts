@@ -6,8 +6,8 @@ import {
   type Member,
   type Network,
   networkOf,
-  protocolEntry,
   withoutProtocolEntry,
+  withProtocolEntry,
 } from "../../core/committee/index.ts";
 import type { Algorithm } from "../../core/consensus/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
@@ -210,7 +210,7 @@ export function formatGenesis(
   genesis: Genesis | (Omit<Genesis, "faults" | "consensus"> & DagGenesis),
 ): string {
   const version = "faults" in genesis ? 2 : 1;
-  const { protocol, ...fields } = genesis;
-  const publishers = [...genesis.publishers, ...protocolEntry(protocol)];
+  const { protocol: _, ...fields } = genesis;
+  const publishers = withProtocolEntry(genesis);
   return `${JSON.stringify({ version, ...fields, publishers }, null, 2)}\n`;
 }

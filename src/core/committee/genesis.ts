@@ -28,7 +28,7 @@ import {
   type NamedConsensus,
 } from "./configuration.ts";
 import type { Member } from "./member.ts";
-import { protocolEntry } from "./protocol-entry.ts";
+import { withoutProtocolEntry, withProtocolEntry } from "./protocol-entry.ts";
 import type { Writer } from "./writer.ts";
 
 /** What a network starts from. It is all that a client must be given. */
@@ -257,7 +257,9 @@ function genesisFault(genesis: Genesis): string | undefined {
   const { name, protocol = protocolVersions.oldest } = genesis;
   if (!Number.isInteger(protocol) || protocol < 1 || protocol > protocolVersions.max)
     return `a protocol version is a number from 1 to ${protocolVersions.max}`;
-  const publishers = [...genesis.publishers, ...protocolEntry(protocol)];
+  const publishers = withProtocolEntry(genesis);
+  if ((withoutProtocolEntry(publishers).protocol ?? protocolVersions.oldest) !== protocol)
+    return "an entry of the publishers names another protocol version";
   if (!publishers.every(({ key }) => isSoundKey(key)))
     return "a key is of small order and proves nothing";
   if (new Set(publishers.map((publisher) => publisher.key)).size !== publishers.length)
@@ -277,7 +279,7 @@ function genesisFault(genesis: Genesis): string | undefined {
 }
 
 function genesisBytes(genesis: Genesis, { identity }: Configured): Uint8Array {
-  const { writers, administrators, publishers, threshold, epochMs } = genesis;
+  const { writers, administrators, threshold, epochMs } = genesis;
   // In a genesis from before epochs, addresses are hints and not part of the identity.
   const hasEpochs = threshold !== undefined || epochMs !== undefined;
   return encode([
@@ -293,7 +295,7 @@ function genesisBytes(genesis: Genesis, { identity }: Configured): Uint8Array {
       ...(hasEpochs ? [writer.address, writer.http] : []),
     ]),
     administrators.map(fromHex),
-    [...publishers, ...protocolEntry(genesis.protocol)].map(({ key, name, trees, perHour }) => [
+    withProtocolEntry(genesis).map(({ key, name, trees, perHour }) => [
       fromHex(key),
       name,
       trees,

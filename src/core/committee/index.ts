@@ -59,5 +59,5 @@ export {
   withdrawalFault,
 } from "./membership.ts";
 export { membershipShape, membershipValue } from "./membership-codec.ts";
-export { protocolEntry, withoutProtocolEntry } from "./protocol-entry.ts";
+export { withoutProtocolEntry, withProtocolEntry } from "./protocol-entry.ts";
 export { type ProtocolSupport, releaseShape, signSupport, supportersOf } from "./upgrade.ts";

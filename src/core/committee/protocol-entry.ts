@@ -2,7 +2,7 @@ import { type PublicKey, protocolVersions } from "../base/index.ts";
 
 /**
  * How a genesis names its protocol version. Released clients refuse a genesis with an unknown field, and they compute
- * the network's identity from the fields that they know. So the version is the last entry in the list of publishers: it
+ * the network's identity from the fields that they know. So the version is an entry in the list of publishers: it
  * grants nothing, to a key that nobody has. Every release accepts it, and the identity covers it.
  */
 interface PublisherEntry {
@@ -14,24 +14,38 @@ interface PublisherEntry {
 
 const reservedKey = "f".repeat(64) as PublicKey;
 
-/** Returns the entry that names a version. Version 1 has none. */
-export function protocolEntry(
-  protocol: number = protocolVersions.oldest,
-): readonly PublisherEntry[] {
-  if (protocol === protocolVersions.oldest) return [];
-  return [{ key: reservedKey, name: `protocol-version-${protocol}`, trees: [] }];
+/** Returns the version that an entry names; `undefined` for any other publisher. */
+function versionIn({ key, name, trees, perHour }: PublisherEntry): number | undefined {
+  const isEntry = key === reservedKey && trees.length === 0 && perHour === undefined;
+  const digits = isEntry ? /^protocol-version-([1-9]\d{0,4})$/.exec(name)?.[1] : undefined;
+  const version = Number(digits ?? protocolVersions.oldest);
+  return version === protocolVersions.oldest ? undefined : version;
 }
 
-/** Separates the publishers in a genesis file from the entry that names the version. */
+/** Returns the publishers as a genesis file lists them: with the entry that names the version. Version 1 has none. */
+export function withProtocolEntry({
+  publishers,
+  protocol = protocolVersions.oldest,
+}: {
+  readonly publishers: readonly PublisherEntry[];
+  readonly protocol?: number | undefined;
+}): readonly PublisherEntry[] {
+  const isListed = publishers.some((entry) => versionIn(entry) === protocol);
+  if (isListed || protocol === protocolVersions.oldest) return publishers;
+  return [...publishers, { key: reservedKey, name: `protocol-version-${protocol}`, trees: [] }];
+}
+
+/**
+ * Reads the version from the publishers in a genesis file, and removes its entry. If somebody added publishers behind
+ * the entry, it stays in the list, because the identity covers its position.
+ */
 export function withoutProtocolEntry(entries: readonly PublisherEntry[]): {
   readonly publishers: readonly PublisherEntry[];
   readonly protocol?: number;
 } {
-  const last = entries.at(-1);
-  const isEntry =
-    last?.key === reservedKey && last.trees.length === 0 && last.perHour === undefined;
-  const digits = isEntry ? /^protocol-version-([1-9]\d{0,4})$/.exec(last.name)?.[1] : undefined;
-  const protocol = Number(digits ?? protocolVersions.oldest);
-  if (protocol === protocolVersions.oldest) return { publishers: entries };
-  return { publishers: entries.slice(0, -1), protocol };
+  const versions = entries.map(versionIn);
+  const index = versions.findIndex((version) => version !== undefined);
+  const protocol = versions[index];
+  if (protocol === undefined) return { publishers: entries };
+  return { publishers: index === entries.length - 1 ? entries.slice(0, -1) : entries, protocol };
 }
