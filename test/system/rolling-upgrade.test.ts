@@ -141,6 +141,11 @@ for (const { commit, named, hasShares } of [
       const refused = await net.run("epoch", "upgrade", "--force");
       assert.match(refused.stderr, /0 of 4 writers are ready.*even --force needs 3/);
       const embargo = hasShares ? await dealShares(net, release(commit).main) : undefined;
+      if (commit === commits.at(-1)) {
+        // Until the protocol is upgraded, hosts can go back to the release before.
+        await move(main, ["w2", "r0"], "trial");
+        await move(release(commit).main, ["r0", "w2"], "back");
+      }
       await move(main, ["w2", "w0", "w3", "w1", "r0", "r1"], "up");
       await net.must("epoch", "upgrade");
       await net.must("epoch", "end");
