@@ -15,6 +15,7 @@ import { LightProcess } from "../support/light.ts";
 import { appendVia, readOrder } from "../support/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../support/net.ts";
 import { publishFiles } from "../support/repute.ts";
+import { sampleDirectory } from "../support/sample-directory.ts";
 import { isLong } from "../support/scope.ts";
 import { needTools } from "../support/tools.ts";
 
@@ -162,7 +163,7 @@ describe("a committee whose members are replaced one by one", () => {
     await writeFile(join(net.directory, "b.txt"), "b\n");
     await net.must(
       "publish",
-      join(net.directory, "keys"),
+      sampleDirectory(net),
       "more",
       "--key",
       net.testnet.publisherKey,
@@ -301,7 +302,7 @@ describe("a committee whose members are replaced one by one", () => {
     );
     const last = join(net.directory, "last.receipt");
     await net.must(
-      ...["publish", join(net.directory, "keys"), "last", "--key", net.testnet.publisherKey],
+      ...["publish", sampleDirectory(net), "last", "--key", net.testnet.publisherKey],
       ...["--receipt", last, ...from()],
     );
     const proof = join(net.directory, "a.tlog-proof");
@@ -332,7 +333,7 @@ describe("a committee whose members are replaced one by one", () => {
       "the reader has the newest height",
     );
     assert.equal(mine.group, theirs?.group);
-    const said = await fetch(`${r0.http}/last/publisher.json`);
+    const said = await fetch(`${r0.http}/last/sample.txt`);
     assert.equal(said.status, 200);
   });
 
@@ -358,9 +359,9 @@ describe("a committee whose members are replaced one by one", () => {
       await r0.start();
       await until(() => asked.some((url) => url.includes("/epochs")), 20_000, "the liar was asked");
       const key = ["--key", net.testnet.publisherKey];
-      await net.must("publish", join(net.directory, "keys"), "late", ...key, ...from());
+      await net.must("publish", sampleDirectory(net), "late", ...key, ...from());
       await until(
-        async () => (await fetch(`${r0.http}/late/publisher.json`)).status === 200,
+        async () => (await fetch(`${r0.http}/late/sample.txt`)).status === 200,
         20_000,
         "the reader follows the honest source",
       );

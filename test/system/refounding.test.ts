@@ -6,6 +6,7 @@ import { joinerOf } from "../support/joiner.ts";
 import { appendVia, readOrder } from "../support/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../support/net.ts";
 import { publishFiles } from "../support/repute.ts";
+import { sampleDirectory } from "../support/sample-directory.ts";
 import { whenLong } from "../support/scope.ts";
 
 const noServer = "http://127.0.0.1:1";
@@ -36,9 +37,9 @@ describe("a network that lost all four writers, but has two readers", () => {
     await publishFiles(net, "demo", { "a.txt": "before\n" });
     await appendVia(net.host("w0"), "a message from before");
     receipt = join(net.directory, "before.receipt");
-    const keys = join(net.directory, "keys");
+    const sample = sampleDirectory(net);
     const by = ["--key", net.testnet.publisherKey, "--receipt", receipt];
-    await net.must("publish", keys, "more", ...by);
+    await net.must("publish", sample, "more", ...by);
     await net.agree(2);
   });
   after(async () => {
@@ -76,9 +77,9 @@ describe("a network that lost all four writers, but has two readers", () => {
     const writer = joined[0]?.host;
     assert.ok(writer !== undefined);
     const key = ["--key", net.testnet.publisherKey];
-    await net.must("publish", join(net.directory, "keys"), "after", ...key, "--from", writer.http);
+    await net.must("publish", sampleDirectory(net), "after", ...key, "--from", writer.http);
     await until(
-      async () => (await fetch(`${net.host("r1").http}/after/publisher.json`)).status === 200,
+      async () => (await fetch(`${net.host("r1").http}/after/sample.txt`)).status === 200,
       20_000,
       "readers follow the new writers",
     );
@@ -147,7 +148,7 @@ describe("a network that lost two of four writers, and orders nothing", whenLong
       "the writer signs",
     );
     const key = ["--key", net.testnet.publisherKey];
-    await net.must("publish", join(net.directory, "keys"), "after", ...key, ...from);
+    await net.must("publish", sampleDirectory(net), "after", ...key, ...from);
     // A writer that was believed lost returns alone, learns of the refounding, and only follows.
     const back = net.host("w2");
     await back.start();
