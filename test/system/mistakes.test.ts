@@ -296,7 +296,7 @@ describe("common mistakes, and their error messages", () => {
     await refused([...make, "--out", at("g.json")], 2, /others cannot reach the writer/);
     const long = `http://a.example/${"x".repeat(255)}`;
     await writeFile(at("entry.json"), entry.replace("http://a.example:80", long));
-    await refused([...make, "--out", at("g.json")], 2, /has more than 255 characters/);
+    await refused([...make, "--out", at("g.json")], 2, /could not read back the writers.*http/);
     const config = at("new", "config", "config.toml");
     await writeFile(config, `${await readFile(config, "utf8")}\n[logging]\nlevle = "info"\n`);
     await refused(
