@@ -12,7 +12,9 @@ import { Ed25519Verifier } from "../../src/core/crypto/index.ts";
 import { main } from "../support/cli.ts";
 import { type HostProcess, Net, type Ran, smalti, until } from "../support/net.ts";
 import { publishFile, untilProtocol } from "../support/protocol.ts";
+import { startTuned } from "../support/repute.ts";
 import { noEvidence } from "../support/signed-blocks.ts";
+import { founded, must, proposed, splitsOf, wish } from "../support/split.ts";
 
 const laterRelease = fileURLToPath(new URL("../support/later-release.js", import.meta.url));
 const laterVersion = protocolVersions.newest + 1;
@@ -216,4 +218,24 @@ test("a withdrawn upgrade does not take effect", async (t) => {
   await net.must("member", "withdraw", id);
   await net.must("epoch", "end");
   assert.match(await net.must("status"), /protocol version 1\nversion \d+ is available/);
+});
+
+test("a group that split off upgrades by itself", async (t) => {
+  const impatient = "\n[opinion]\ndead_after_ms = 2000\nsplit_after_s = 3\n";
+  const net = await startTuned({ writers: 4, readers: 0, protocol: 1 }, () => impatient);
+  t.after(() => net.stop());
+  const [w0, w1] = [net.host("w0"), net.host("w1")];
+  await publishFile(net, "before");
+  const [before] = await net.agree(1, 60_000);
+  for (const name of ["w2", "w3"]) await net.host(name).end("SIGKILL");
+  wish(w0);
+  const plan = await proposed(w0, 60_000);
+  await until(async () => (await splitsOf(w1)).plans.length > 0, 60_000, "w1 knows the plan");
+  await must(w1, "split", "join", plan);
+  await founded([w0, w1], before?.group ?? "", 60_000);
+  const sign = ["--sign-with", net.testnet.administratorKey];
+  await must(w0, "epoch", "upgrade", ...sign);
+  await must(w0, "epoch", "end", ...sign);
+  await untilProtocol(net, protocolVersions.newest);
+  assert.equal(await must(w1, "cat", "files/text"), "before");
 });

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { cp, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -222,6 +222,39 @@ describe("hosts of earlier releases that a forced upgrade leaves behind", () => 
     await host.start();
     await net.agree(3, 60_000);
   });
+});
+
+test("a released reader that missed the first of two signatures catches up with this release", async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), "smalti-net-"));
+  const net = new Net(
+    await createTestnet({ directory, writers: 1, readers: 1, protocol: 1 }),
+    directory,
+  );
+  t.after(() => net.stop());
+  const second = join(directory, "second.json");
+  const { publicKey } = await createKeyFile(second, "administrator");
+  const genesis = JSON.parse(await readFile(net.testnet.genesisFile, "utf8"));
+  const text = JSON.stringify({
+    ...genesis,
+    administrators: [...genesis.administrators, publicKey],
+    threshold: 2,
+  });
+  const homes = net.testnet.hosts.map(({ home }) => join(home, "config"));
+  for (const folder of [directory, ...homes]) await writeFile(join(folder, "genesis.json"), text);
+  const reader = net.host("r0");
+  reader.program = release("e2358df").main;
+  await Promise.all([net.host("w0").start(), reader.start()]);
+  const { id } = JSON.parse(await net.must("epoch", "upgrade", "-o", "json"));
+  // A proposal adds nothing to the log, so the reader still follows.
+  await publishFile(net, "proposed");
+  await net.agree(1, 60_000);
+  await reader.end();
+  reader.program = main;
+  await reader.start();
+  await net.must("member", "sign", id, "--sign-with", second);
+  await publishFile(net, "decided");
+  await net.agree(2, 60_000);
+  assert.ok(reader.isRunning, reader.log);
 });
 
 describe("released clients download from a new network, in its first epoch and in the next", () => {
