@@ -44,8 +44,8 @@ export const shareMutants = [
   },
   {
     file: "core/mirror/sharing-v2.js",
-    find: "if (isConfirmed(finished, this.#view))",
-    put: "if (true)",
+    find: "current === undefined || isConfirmed(finished, this.#view)",
+    put: "true",
     says: "shares: silence is taken for consent: no fallback is kept",
     test: "core/dkg",
   },
@@ -58,8 +58,8 @@ export const shareMutants = [
   },
   {
     file: "core/mirror/sharing-v2.js",
-    find: "remaining >= fallback.holders.needs ? fallback : current",
-    put: "current",
+    find: "i === 0 || !confirmers(one)",
+    put: "i === fallbacks.length || false && confirmers(one)",
     says: "shares: an unconfirmed sharing replaces the fallback",
     test: "core/dkg",
   },

@@ -51,16 +51,15 @@ export function keyCommands(program: Command): void {
       .command("create <name>")
       .description("have the writers make a key; no machine ever has all of it"),
   )
-    .option(
-      "--allow-absent",
-      "do not wait for writers that are down; if another writer cheats one of them, the key can be lost",
-    )
+    .addOption(absentOption())
     .action(create);
   withSigners(
     key
       .command("import <name> <file>")
       .description("divide an existing key among the writers, so that nobody needs a new one"),
-  ).action(bring);
+  )
+    .addOption(absentOption())
+    .action(bring);
   withSigners(
     key
       .command("sign <name> [patterns...]")
@@ -87,6 +86,19 @@ export function keyCommands(program: Command): void {
     .action(showKey);
 }
 
+const absentOption = (): Option =>
+  new Option(
+    "--allow-absent",
+    "do without writers that are down; until they have shares, one faulty writer can make the key unusable",
+  );
+
+interface NewKeyOptions extends DeciderOptions {
+  readonly allowAbsent?: true;
+}
+
+const absentIn = ({ allowAbsent }: NewKeyOptions): { readonly allowsAbsent?: true } =>
+  allowAbsent ? { allowsAbsent: true } : {};
+
 const formOption = (what: string): Option =>
   new Option("--as <form>", what).choices([...signatureForms]);
 
@@ -94,10 +106,7 @@ const formOption = (what: string): Option =>
 const [patienceMs, silentMs, pauseMs] = [720_000, 5000, 300];
 
 /** Refuses names that no new key can have. `--allow-absent` also applies to a key that is not finished yet. */
-async function checkNewName(
-  name: string,
-  options: CommonOptions & { readonly allowAbsent?: true },
-): Promise<void> {
+async function checkNewName(name: string, options: NewKeyOptions): Promise<void> {
   if (!isPlainTreeName(name))
     throw new ConfigError(
       "USAGE",
@@ -109,19 +118,20 @@ async function checkNewName(
     throw new ConfigError("USAGE", `there is a key ${name} already; see: smalti key ls`);
 }
 
-async function create(
-  name: string,
-  options: DeciderOptions & { readonly allowAbsent?: true },
-): Promise<void> {
+async function create(name: string, options: NewKeyOptions): Promise<void> {
   await checkNewName(name, options);
-  const absent = options.allowAbsent === true ? ({ allowsAbsent: true } as const) : {};
   // Others must sign it first. They can do so much later.
-  if (await isDecided({ kind: "joint-key", name, ...absent }, { ...options, output: "table" }))
+  if (
+    await isDecided(
+      { kind: "joint-key", name, ...absentIn(options) },
+      { ...options, output: "table" },
+    )
+  )
     await made(name, options);
 }
 
 /** Gives the writers a key that somebody has. */
-async function bring(name: string, file: string, options: DeciderOptions): Promise<void> {
+async function bring(name: string, file: string, options: NewKeyOptions): Promise<void> {
   const owned = readOwnedKey(await readForeignSecret(file));
   if (owned.name !== undefined && owned.name !== name)
     throw new ConfigError(
@@ -142,7 +152,7 @@ async function bring(name: string, file: string, options: DeciderOptions): Promi
     ...(owned.number === undefined ? {} : { number: owned.number }),
   };
   const how = { ...options, output: "table" } as const;
-  if (!(await isDecided({ kind: "joint-key", name, brought }, how)))
+  if (!(await isDecided({ kind: "joint-key", name, brought, ...absentIn(options) }, how)))
     return note(`keep ${file} until smalti key ls says that the writers have the key`);
   const publicKey = await made(name, options);
   if (publicKey !== toHex(owned.publicKey))

@@ -1,6 +1,6 @@
 import { isKeyLost } from "../app/committee/index.ts";
 import type { PublicKey } from "../core/base/index.ts";
-import { epochOf, type Network } from "../core/committee/index.ts";
+import { epochOf, lineageOf, type Network } from "../core/committee/index.ts";
 import { signersOf, unsealedTreeName } from "../core/mirror/index.ts";
 import {
   confirmedRow,
@@ -105,16 +105,30 @@ function unfinished(reports: Reports<KeyRow>, network: Network): readonly Unname
   ];
 }
 
-function unconfirmed(reports: Reports<KeyRow>, { writers }: Network): readonly Unnamed[] {
-  const silent = writers
+/** Names of the hosts that have left the committee, and hold shares of a key's fallbacks. */
+function formerHolders(reports: Reports<KeyRow>, network: Network): readonly string[] {
+  const present = new Set(network.writers.map(({ nodeKey }) => nodeKey));
+  const holders = lineageOf(network)
+    .filter(({ group }) => group === network.group)
+    .filter(({ epoch }) =>
+      isConfirmed(reports, (row) => row.fallbackEpochs?.includes(epoch) === true),
+    )
+    .flatMap(({ writers }) => writers.filter(({ nodeKey }) => !present.has(nodeKey)));
+  return [...new Set(holders.map(({ name }) => name))];
+}
+
+function unconfirmed(reports: Reports<KeyRow>, network: Network): readonly Unnamed[] {
+  const silent = network.writers
     .map(({ name }) => name)
     .filter((name) => isConfirmed(reports, (row) => row.unconfirmed?.includes(name) === true));
   if (silent.length === 0) return [];
+  const former = formerHolders(reports, network).join(", ");
+  const keep = former === "" ? "" : `; until then, keep ${former} running to repair a wrong share`;
   return [
     {
       kind: "unconfirmed",
       why: `key ${reports.rows[0].name} signs, but its shares are not confirmed by ${silent.join(", ")}`,
-      next: "start or replace these writers; until then, keep the writers of earlier epochs that still hold a *.share file",
+      next: `start or replace these writers${keep}`,
     },
   ];
 }

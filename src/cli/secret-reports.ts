@@ -14,6 +14,7 @@ const keySchema = v.object({
   epoch: natural,
   waitsFor: v.optional(v.pipe(v.array(v.string()), v.maxLength(limits.committeeWritersMax))),
   unconfirmed: v.optional(v.pipe(v.array(v.string()), v.maxLength(limits.committeeWritersMax))),
+  fallbackEpochs: v.optional(v.pipe(v.array(natural), v.maxLength(limits.committeeWritersMax))),
   requestedMs: v.optional(natural),
   exposure: v.optional(v.string()),
 });

@@ -196,7 +196,30 @@ describe("a writer that is away", () => {
     const { world, away, liar } = cheatedWhileAway();
     world.follow(world.writers);
     liarFirst(world, liar);
-    assert.deepEqual([keyOf(world).epoch, sharings(world).fallback?.epoch], [2, 0]);
+    assert.deepEqual(
+      [keyOf(world).epoch, ...sharings(world).fallbacks.map(({ epoch }) => epoch)],
+      [2, 0],
+    );
+    [away.lie, liar.lie] = [honest, silent];
+    world.talk();
+    assert.ok(world.sign(name, "text"));
+  });
+
+  it("is cheated after an epoch in which only the liar did not confirm, and a holder of the first one is gone", () => {
+    const world = founded();
+    const [gone, away, liar] = [writerOf(world, 2), writerOf(world, 0), writerOf(world, 3)];
+    const writers = world.writers.with(2, new Writer("new", () => world.network.group));
+    world.follow(writers);
+    liar.lie = silent;
+    world.talk();
+    gone.lie = silent;
+    world.follow(writers);
+    [away.lie, liar.lie] = [silent, lying(cheating(1), world)];
+    liarFirst(world, liar);
+    assert.deepEqual(
+      sharings(world).fallbacks.map(({ epoch }) => epoch),
+      [0, 1],
+    );
     [away.lie, liar.lie] = [honest, silent];
     world.talk();
     assert.ok(world.sign(name, "text"));
@@ -207,11 +230,14 @@ describe("a writer that is away", () => {
     const [late, ...others] = world.writers;
     world.follow(world.writers, others);
     world.talk();
-    assert.deepEqual([keyOf(world).epoch, sharings(world).fallback?.epoch], [1, 0]);
+    assert.deepEqual(
+      [keyOf(world).epoch, ...sharings(world).fallbacks.map(({ epoch }) => epoch)],
+      [1, 0],
+    );
     world.announce([defined(late, "writer")]);
     world.talk();
     assert.deepEqual(
-      [sharings(world).current?.agreed.size, sharings(world).fallback],
+      [sharings(world).current?.agreed.size, sharings(world).fallbacks[0]],
       [4, undefined],
     );
     assert.deepEqual(
@@ -332,6 +358,7 @@ describe("an imported key", () => {
     const world = new JointWorld(4);
     assert.ok(!imported(world, announced(world).with(0, newKey().publicKey)));
     assert.ok(!imported(world, announced(world).with(0, noRecipient).with(1, noRecipient)));
+    assert.ok(!imported(world, announced(world).with(0, noRecipient)), "a liar would be needed");
     assert.ok(imported(world, announced(world)) && world.sign(name, "text"));
   });
 

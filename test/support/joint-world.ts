@@ -270,8 +270,8 @@ export class JointWorld {
   }
 
   #sharesOf({ keys }: Writer, name: string): readonly (readonly [Digest, KeyShare])[] {
-    const { current, fallback } = sharingsOf(name, { get: (key) => this.get(key) });
-    return [current ?? [], fallback ?? []].flat().flatMap((sharing) => {
+    const { current, fallbacks } = sharingsOf(name, { get: (key) => this.get(key) });
+    return [current ?? [], fallbacks].flat().flatMap((sharing) => {
       const holder = holderAmong(sharing.holders.keys, { keyWith: (key) => keys.get(key) });
       const share = holder && decryptShare(sharing, holder);
       return share === undefined ? [] : [[sharingId(sharing), share] as const];

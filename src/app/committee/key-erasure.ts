@@ -11,11 +11,12 @@ import {
   sharingsOf,
   stateKeys,
 } from "../../core/mirror/index.ts";
+import { groupsOf } from "../../core/split/index.ts";
 import type { StateStore } from "../../io/ports/index.ts";
 import type { Heads } from "../replication/index.ts";
 import { blockKeysIn, eraseOldKeys } from "./epoch-keys.ts";
 import { isKeyLost } from "./lost-key.ts";
-import { eraseShare, savedShares, saveShare } from "./saved-shares.ts";
+import { eraseLeftovers, eraseShare, savedShares, saveShare } from "./saved-shares.ts";
 
 /** Decides when a host erases the keys and shares of earlier epochs. */
 
@@ -35,8 +36,8 @@ export function hasCertified({ epoch }: Network, heads: Pick<Heads, "newest">): 
   return read?.ok === true && read.value.checkpoint.epoch === epoch;
 }
 
-/** Order time for which block keys of earlier epochs are kept for shares that nobody took over, milliseconds. */
-const keptMs = 3_600_000;
+/** Order time after which protocol version 1 no longer reverts to a fallback, with a margin; milliseconds. */
+const revertMs = 3_600_000;
 
 /** The sharings of all threshold keys. Only the store is read: the state may be a batch ahead of it. */
 function allSharings({ role, store }: KeyOwner): readonly Sharings[] {
@@ -47,17 +48,16 @@ function allSharings({ role, store }: KeyOwner): readonly Sharings[] {
 /** Block keys of earlier epochs whose holders have yet to reshare to the present writers. Their epoch stays open. */
 function keptKeys(owner: KeyOwner, sharings: readonly Sharings[]): ReadonlySet<PublicKey> {
   const { network, role, store } = owner;
-  const isLate = role.state.tsMs > network.startMs + keptMs;
-  // From version 2 on, a saved share is enough for resharing. Version 1 needs the block key's signature too.
-  const isV1 = !hasRule("shareKeys", role.state);
-  const ofKeys = sharings.flatMap(({ current, fallback }) => {
-    if (current?.epoch !== network.epoch) return current && (isV1 || !isLate) ? [current] : [];
-    return fallback && isV1 && !isLate ? [fallback] : [];
+  // Version 1 reshares from a fallback only with the block key's signature. Later versions need just the saved share.
+  const mayRevert =
+    !hasRule("shareKeys", role.state) && role.state.tsMs <= network.startMs + revertMs;
+  const ofKeys = sharings.flatMap(({ current, fallbacks }) => {
+    if (current !== undefined && current.epoch !== network.epoch) return [current];
+    return mayRevert ? fallbacks : [];
   });
   const ofEmbargoes = [...role.state.embargoes].flatMap(([id, { epoch, phase }]) => {
     const isClosed = phase === "sealed" || phase === "due";
-    const seal =
-      isClosed && !isLate && epoch < network.epoch && store.state.get(stateKeys.seal(id));
+    const seal = isClosed && epoch < network.epoch && store.state.get(stateKeys.seal(id));
     return seal ? [{ epoch, holders: decodeSeal(seal).holders }] : [];
   });
   const awaited = [...ofKeys, ...ofEmbargoes].filter((shares) => !isKeyLost(network, shares));
@@ -69,7 +69,7 @@ async function updateSavedShares(owner: KeyOwner, sharings: readonly Sharings[])
   const { keysDirectory, network } = owner;
   const { group, epoch } = network;
   const [saved, keys] = await Promise.all([savedShares(keysDirectory), blockKeysIn(keysDirectory)]);
-  const all = sharings.flatMap(({ current, fallback }) => [current ?? [], fallback ?? []].flat());
+  const all = sharings.flatMap(({ current, fallbacks }) => [current ?? [], fallbacks].flat());
   const needed = new Map(
     all.filter((one) => one.epoch < epoch).map((one) => [sharingId(one), one]),
   );
@@ -80,7 +80,8 @@ async function updateSavedShares(owner: KeyOwner, sharings: readonly Sharings[])
   }
   for (const [id, share] of saved) {
     // A host that lost its data executes earlier epochs again, and does not know of the sharing there.
-    const isKnown = share.group === group ? share.epoch <= epoch : network.parent !== undefined;
+    const isKnown =
+      share.group === group ? share.epoch <= epoch : groupsOf(network).has(share.group);
     if (isKnown && !needed.has(id)) await eraseShare(keysDirectory, id);
   }
 }
@@ -99,6 +100,9 @@ export function eraseUnneededKeys(
   const erase = async (): ReturnType<typeof eraseUnneededKeys> => {
     const sharings = allSharings(owner);
     const kept = keptKeys(owner, sharings);
+    // What allows the erasure must survive a crash.
+    await owner.store.state.flushed();
+    await eraseLeftovers(keysDirectory);
     await updateSavedShares(owner, sharings);
     const erased = await eraseOldKeys(keysDirectory, { network, nodeKey: nodeKey.publicKey, kept });
     return { erased, isKeeping: kept.size > 0 };

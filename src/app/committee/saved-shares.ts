@@ -1,12 +1,11 @@
-import { readdir } from "node:fs/promises";
+import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import * as v from "valibot";
 import { type Digest, fromHex, isDigest, toHex } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import { scalars } from "../../core/crypto/index.ts";
 import type { KeyShare } from "../../core/mirror/index.ts";
-import { eraseKeyFile, readSecret, replaceFile } from "../../io/files/index.ts";
-import { StorageError } from "../../io/ports/index.ts";
+import { eraseKeyFile, replaceFile } from "../../io/files/index.ts";
 
 /**
  * Shares of threshold keys from earlier epochs, in files beside the keys. A writer saves a share that may still be needed
@@ -26,25 +25,32 @@ const fileSchema = v.pipe(
 
 const fileOf = (directory: string, sharing: Digest): string => join(directory, `${sharing}.share`);
 
-/** Reads all saved shares, by the id of their sharing. Throws KEY_*. */
+/** Reads all saved shares, by the id of their sharing. */
 export async function savedShares(directory: string): Promise<ReadonlyMap<Digest, SavedShare>> {
   const shares = new Map<Digest, SavedShare>();
   for (const name of await readdir(directory)) {
     const sharing = /^(\w+)\.share$/.exec(name)?.[1];
-    if (!isDigest(sharing)) continue;
-    const text = await readSecret(fileOf(directory, sharing)).catch(unlessMissing);
-    const parsed = v.safeParse(fileSchema, text);
-    // Files are written atomically, so this one is being erased, or a crash interrupted that.
-    if (!parsed.success) continue;
-    const { group, epoch, index, share } = parsed.output;
-    shares.set(sharing, { group, epoch, place: index, share: scalars.from(fromHex(share)) });
+    const share = isDigest(sharing) ? await readShare(join(directory, name)) : undefined;
+    if (isDigest(sharing) && share !== undefined) shares.set(sharing, share);
   }
   return shares;
 }
 
-function unlessMissing(error: unknown): undefined {
-  if (error instanceof StorageError && error.code === "KEY_MISSING") return undefined;
-  throw error;
+/** Files are written atomically, so one that is missing or unreadable is being erased, or a crash interrupted that. */
+async function readShare(path: string): Promise<SavedShare | undefined> {
+  const text = await readFile(path, "utf8").catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== "ENOENT") throw error;
+  });
+  const parsed = v.safeParse(fileSchema, text);
+  if (!parsed.success) return undefined;
+  const { group, epoch, index, share } = parsed.output;
+  return { group, epoch, place: index, share: scalars.from(fromHex(share)) };
+}
+
+/** Erases the temporary files of shares whose writing a crash interrupted. */
+export async function eraseLeftovers(directory: string): Promise<void> {
+  for (const name of await readdir(directory))
+    if (/^\w+\.share\.\d+\.tmp$/.test(name)) await eraseKeyFile(join(directory, name));
 }
 
 /** Writes a share durably. */

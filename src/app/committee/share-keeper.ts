@@ -138,14 +138,12 @@ export class ShareKeeper implements Service {
 
   /** Erases old keys and saved shares that a resharing no longer needs, also after this host has left the committee. */
   async #eraseIfDue(): Promise<void> {
-    const { network, nodeKey, store } = this.#of;
+    const { network, nodeKey } = this.#of;
     const isMember = ({ writers }: Network): boolean =>
       writers.some((one) => one.nodeKey === nodeKey.publicKey);
     // The previous committee is needed until this one has certified a checkpoint.
     if (isMember(network) && !hasCertified(network, this.#of.heads)) return;
     if (!lineageOf(network).some(isMember)) return;
-    // What allows the erasure must survive a crash.
-    await store.state.flushed();
     await eraseUnneededKeys(this.#of);
   }
 

@@ -63,6 +63,8 @@ export interface JointKeyRow {
   readonly exposure: string;
   /** Once the present writers have it: those that have not confirmed their shares, if there are any. */
   readonly unconfirmed?: readonly string[];
+  /** With `unconfirmed`: the epochs whose writers keep their shares meanwhile. */
+  readonly fallbackEpochs?: readonly number[];
 }
 
 /** Lists the joint keys, and takes what writers of an earlier epoch say about their shares. */
@@ -125,10 +127,12 @@ export class JointKeyDesk {
     );
   }
 
-  #unconfirmed(name: string): Pick<JointKeyRow, "unconfirmed"> {
-    const { current } = sharingsOf(name, { get: (key) => this.#get(key) });
+  #unconfirmed(name: string): Pick<JointKeyRow, "unconfirmed" | "fallbackEpochs"> {
+    const { current, fallbacks } = sharingsOf(name, { get: (key) => this.#get(key) });
     const silent = this.#of.network.writers.filter((_, i) => current?.agreed.has(i + 1) === false);
-    return silent.length === 0 ? {} : { unconfirmed: silent.map((writer) => writer.name) };
+    if (silent.length === 0) return {};
+    const fallbackEpochs = fallbacks.map(({ epoch }) => epoch);
+    return { unconfirmed: silent.map((writer) => writer.name), fallbackEpochs };
   }
 
   /** Has a word ordered. Faults: those of the word; NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY. */

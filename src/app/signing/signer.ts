@@ -1,5 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { CodedError, type Digest, limits, type PublicKey } from "../../core/base/index.ts";
+import { epochOf } from "../../core/committee/index.ts";
 import {
   encodeTimeUp,
   JointHolder,
@@ -145,7 +146,7 @@ export class JointSigner implements Service, Signing {
   }
 
   async #newHolder(): Promise<JointHolder> {
-    const { network, keysDirectory, nodeKey } = this.#of;
+    const { network, keysDirectory, nodeKey, log } = this.#of;
     // In this order: a share is saved before its block key is erased.
     const keys = await blockKeysIn(keysDirectory);
     const saved = await savedShares(keysDirectory);
@@ -155,6 +156,11 @@ export class JointSigner implements Service, Signing {
       nodeKey: nodeKey.signer,
       keyWith: (key) => keys.get(key),
       savedShare: (sharing) => saved.get(sharing),
+      onCheated: (key, { epoch, place }) =>
+        log.error(
+          { key, dealer: epochOf(network, epoch)?.writers[place - 1]?.name ?? "its owner" },
+          "a dealer sent this writer a wrong share, and a complaint would leak other shares; the key may now depend on that dealer: run smalti epoch upgrade, and end the epoch",
+        ),
     });
   }
 

@@ -302,6 +302,13 @@ export function changeText(change: CommitteeChange): string {
   return textOf(change).replaceAll(/\s+/g, " ");
 }
 
+function keyText(change: Extract<CommitteeChange, { kind: "joint-key" }>): string {
+  const absent = change.allowsAbsent ? ", without absent writers" : "";
+  return change.brought === undefined
+    ? `the writers make a key together: ${change.name}${absent}`
+    : `the writers get the key of ${change.name} from its owner${absent}`;
+}
+
 function textOf(change: CommitteeChange): string {
   switch (change.kind) {
     case "add":
@@ -321,9 +328,7 @@ function textOf(change: CommitteeChange): string {
         ? `take all rights from ${shortKeys(change.publishers)}`
         : `${change.name} (${shortKeys(change.publishers)}) may write ${change.trees.join(", ")}${conditions(change)}`;
     case "joint-key":
-      return change.brought === undefined
-        ? `the writers make a key together: ${change.name}${change.allowsAbsent ? ", without absent writers" : ""}`
-        : `the writers get the key of ${change.name} from its owner`;
+      return keyText(change);
     case "upgrade":
       return `upgrade to protocol version ${change.version}, which needs smalti ${change.release} or later`;
     case "pardon":

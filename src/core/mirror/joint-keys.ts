@@ -11,6 +11,8 @@ import {
   toHex,
 } from "../base/index.ts";
 import { type CommitteeChange, configurationDigest } from "../committee/index.ts";
+import { quorumOf } from "../consensus/index.ts";
+import { noRecipient } from "../secret/index.ts";
 import type { MirrorConfig, OrderedMessage } from "./execution.ts";
 import { decodeHandover, type JointKey } from "./joint-state.ts";
 import {
@@ -31,6 +33,11 @@ import { areAnnounced } from "./share-keys.ts";
 import { SharingV1 } from "./sharing-v1.ts";
 import { SharingV2 } from "./sharing-v2.ts";
 import { type SignedTogether, Signings } from "./signings.ts";
+
+type KeyChange = Extract<CommitteeChange, { kind: "joint-key" }>;
+
+/** With a higher threshold, the record of a DKG session might not fit into a snapshot. */
+const signersMax = 44;
 
 /** Begins and ends threshold keys on the ledger of one batch, and passes their messages to the DKG or to signing. */
 export class JointKeys {
@@ -54,7 +61,7 @@ export class JointKeys {
   }
 
   /** Begins a key. `brought`: its owner has it already, and deals it. Faults: BAD_CHANGE. */
-  begin(by: Digest, change: Extract<CommitteeChange, { kind: "joint-key" }>): Result<void> {
+  begin(by: Digest, change: KeyChange): Result<void> {
     const { name, brought, allowsAbsent } = change;
     const unfinished = this.#ledger.state.jointKeys.get(name);
     if (allowsAbsent && brought === undefined && unfinished?.round === 0)
@@ -65,18 +72,33 @@ export class JointKeys {
     const epoch = this.#epoch;
     const createdS = brought?.createdS ?? Math.floor(tsMs / 1000);
     const key = { by, createdS, publicKey: undefined, epoch, round: 0, words: 0 };
-    const word = brought && this.#broughtWord(by, name, brought.dealt);
-    if (brought !== undefined && word === undefined)
-      return fail("BAD_CHANGE", "the key was dealt to other writers, or wrongly; import it again");
-    if (word !== undefined && this.#isTaken(word))
-      return fail("BAD_CHANGE", "the key belongs to a publisher, or the writers have it already");
-    if (word !== undefined) {
-      const session = { ...emptySession(epoch), dealings: new Map([[0, word]]), enoughMs: tsMs };
-      this.#records.setSession(stateKeys.jointNext(name), session);
-    }
+    const imported = brought && this.#import(by, change, brought.dealt);
+    if (imported?.ok === false) return imported;
     const dkg = allowsAbsent === undefined ? {} : { dkg: { allowsAbsent, excluded: [], epoch } };
     this.#records.setKey(name, { ...key, certificate: undefined, number: brought?.number, ...dkg });
     return ok(undefined);
+  }
+
+  /** Opens the session of an imported key with its owner's dealing. Faults: BAD_CHANGE. */
+  #import(by: Digest, { name, allowsAbsent }: KeyChange, dealt: Uint8Array): Result<void> {
+    const word = this.#broughtWord(by, name, dealt);
+    if (word === undefined)
+      return fail("BAD_CHANGE", "the key was dealt to other writers, or wrongly; import it again");
+    if (!allowsAbsent && !this.#reachesEnough(word))
+      return fail("BAD_CHANGE", "some writers get no share; start them, or use --allow-absent");
+    if (this.#isTaken(word))
+      return fail("BAD_CHANGE", "the key belongs to a publisher, or the writers have it already");
+    const dealings = new Map([[0, word]]);
+    const session = { ...emptySession(this.#epoch), dealings, enoughMs: this.#ledger.state.tsMs };
+    return ok(this.#records.setSession(stateKeys.jointNext(name), session));
+  }
+
+  /** Whether so many writers can decrypt their shares of an imported key that the honest ones alone can sign. */
+  #reachesEnough({ says }: SignedJointWord): boolean {
+    const { faults } = this.#config.configuration;
+    const recipients = says.kind === "deals" ? says.encryption?.recipients : undefined;
+    const absent = recipients?.filter((key) => key === noRecipient).length ?? 0;
+    return faults.n - absent >= quorumOf(faults) + faults.f;
   }
 
   /** Lets a key that still waits for absent writers finish without them. */
@@ -103,6 +125,8 @@ export class JointKeys {
     if (jointKeys.has(name)) return `there is a joint key ${name} already`;
     if (isFull) return "there are too many joint keys or publishers";
     const { needs } = signersOf(this.#config.configuration);
+    if (needs > signersMax && hasRule("shareKeys", this.#ledger.state))
+      return `a key can have at most ${signersMax} signers, and the quorum is ${needs}`;
     return needs < 2 ? "one writer alone would have the key" : undefined;
   }
 

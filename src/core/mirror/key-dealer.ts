@@ -15,6 +15,7 @@ import {
   dealTo,
   isKind,
   type JointSaying,
+  type JointWord,
   jointWordId,
   signersOf,
   signJointWord,
@@ -52,6 +53,8 @@ export interface WriterSecrets {
   readonly keyWith: (publicKey: PublicKey) => BlockKey | undefined;
   /** Returns the share that this host saved before it erased its block key, by {@link sharingId}. */
   readonly savedShare: (sharing: Digest) => KeyShare | undefined;
+  /** Called when this writer got a wrong share of a key, and cannot prove that safely. */
+  readonly onCheated?: (key: string, dealing: Pick<JointWord, "epoch" | "place">) => void;
 }
 
 /** A threshold key as a writer finds it in the replicated state. */
@@ -206,6 +209,7 @@ export class KeyDealer {
     if (!isKind(wrong, "deals")) return undefined;
     const about = aboutDealing(wrong, wrong.says.to);
     const proof = blame(wrong.says, { ...holder, about }, this.#secrets.random);
+    if (proof === undefined) this.#secrets.onCheated?.(wrong.key, wrong);
     return proof && { kind: "blames", dealer: wrong.place, dealing: jointWordId(wrong), ...proof };
   }
 }

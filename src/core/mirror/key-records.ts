@@ -18,6 +18,9 @@ import type { Ledger } from "./ledger.ts";
 import { withJointKey } from "./policy.ts";
 import type { Signings } from "./signings.ts";
 
+/** Earlier sharings that a key keeps at most. */
+export const fallbacksMax = 3;
+
 /** A session in which nobody has dealt yet. */
 export function emptySession(epoch: number): Handover {
   return { epoch, dealings: new Map(), liars: new Set(), agreed: new Set(), enoughMs: 0 };
@@ -93,20 +96,29 @@ export class KeyRecords {
     this.ledger.writes.set(storeKey, session && encodeHandover(session));
   }
 
+  /** Replaces the earlier sharings of a key, and ends their sessions. */
+  setFallbacks(name: string, fallbacks: readonly Custody[]): void {
+    assert(fallbacks.length <= fallbacksMax, "every fallback has a slot");
+    for (let slot = 0; slot < fallbacksMax; slot++) {
+      this.setSharing(stateKeys.jointBefore(name, slot), fallbacks[slot]);
+      this.setSession(stateKeys.jointRepair(name, slot), undefined);
+    }
+  }
+
   /** Removes a key with all its records. Nobody can sign with it again. */
   forget(name: string): void {
-    const { jointNow, jointBefore, jointNext, jointRepair } = stateKeys;
-    for (const storeKey of [jointNow, jointBefore, jointNext, jointRepair])
-      this.ledger.writes.set(storeKey(name), undefined);
+    this.setSharing(stateKeys.jointNow(name), undefined);
+    this.setSession(stateKeys.jointNext(name), undefined);
+    this.setFallbacks(name, []);
     this.signings.forget(name);
     this.setKey(name, undefined);
   }
 
-  /** Makes the shares of a finished session the current ones. `fallback` is the sharing that stays until they are confirmed. */
+  /** Makes the shares of a finished session the current ones. `fallbacks` stay until they are confirmed. */
   install(
     [name, key]: readonly [string, JointKey],
     { dealings, agreed, liars }: Handover,
-    fallback: Custody | undefined,
+    fallbacks: readonly Custody[],
   ): void {
     const { configuration } = this.config;
     const { epoch } = configuration;
@@ -118,9 +130,8 @@ export class KeyRecords {
     const holders = signersOf(configuration);
     const sharing = { epoch, holders, dealings, isAgain, coefficients, agreed, liars };
     this.setSharing(stateKeys.jointNow(name), sharing);
-    this.setSharing(stateKeys.jointBefore(name), fallback);
+    this.setFallbacks(name, fallbacks);
     this.setSession(stateKeys.jointNext(name), undefined);
-    this.setSession(stateKeys.jointRepair(name), undefined);
     this.signings.forgetOpen(name);
     this.setKey(name, { ...key, publicKey, epoch, round: key.round + 1 });
     if (!isAgain) this.#announce(name, publicKey, key.by);

@@ -49,6 +49,6 @@ function senderEpochs(
 ): readonly number[] {
   if (isFromRecipient(message) || key.round === 0) return [context.configuration.epoch];
   const mayRepair = isDkgMessage(message) && message.epoch !== key.epoch;
-  const fallback = mayRepair ? sharingsOf(message.key, context).fallback : undefined;
-  return [fallback?.epoch ?? key.epoch];
+  const fallbacks = mayRepair ? sharingsOf(message.key, context).fallbacks : [];
+  return [key.epoch, ...fallbacks.map(({ epoch }) => epoch)];
 }

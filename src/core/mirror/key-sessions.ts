@@ -4,7 +4,7 @@ import type { EpochConfiguration } from "../committee/index.ts";
 import { taggedDigest } from "../crypto/index.ts";
 import type { MirrorView } from "./execution.ts";
 import { type Custody, decodeCustody, type Handover, type JointKey } from "./joint-state.ts";
-import { dealtIn, emptySession, handoverTo } from "./key-records.ts";
+import { dealtIn, emptySession, fallbacksMax, handoverTo } from "./key-records.ts";
 import { stateKeys } from "./keys.ts";
 import { areSameRecipients, recipientsIn } from "./share-keys.ts";
 import type { MirrorState } from "./state.ts";
@@ -28,17 +28,23 @@ export interface Session extends Handover {
 export interface Sharings {
   /** The one that signs; `undefined` until the key exists. */
   readonly current: Custody | undefined;
-  /** An earlier one, kept until enough holders of the current one have confirmed their shares. */
-  readonly fallback: Custody | undefined;
+  /** Earlier ones, oldest first. They are kept until enough holders of the current one have confirmed their shares. */
+  readonly fallbacks: readonly Custody[];
 }
 
 /** Reads the sharings of a key from the store. */
 export function sharingsOf(name: string, { get }: Pick<MirrorView, "get">): Sharings {
-  const [current, fallback] = [stateKeys.jointNow, stateKeys.jointBefore].map((storeKey) => {
-    const stored = get(storeKey(name));
+  const read = (storeKey: string): Custody | undefined => {
+    const stored = get(storeKey);
     return stored && decodeCustody(stored);
-  });
-  return { current, fallback };
+  };
+  const slots = Array.from({ length: fallbacksMax }, (_, slot) =>
+    stateKeys.jointBefore(name, slot),
+  );
+  return {
+    current: read(stateKeys.jointNow(name)),
+    fallbacks: slots.flatMap((one) => read(one) ?? []),
+  };
 }
 
 /** Names a sharing by its commitments. */
@@ -54,9 +60,9 @@ export function recipientsOf({
   return first?.encryption?.recipients;
 }
 
-/** Returns the open sessions of a key. There are two while both of its sharings can be reshared; the first to finish wins. */
+/** Returns the open sessions of a key. Each of its sharings has one; the first to finish wins. */
 export function sessionsOf(name: string, sharings: Sharings, view: KeyView): readonly Session[] {
-  const { current, fallback } = sharings;
+  const { current, fallbacks } = sharings;
   const { state, configuration, get } = view;
   const { epoch } = configuration;
   const storeKey = stateKeys.jointNext(name);
@@ -72,10 +78,11 @@ export function sessionsOf(name: string, sharings: Sharings, view: KeyView): rea
   const valid = (session: Handover): Handover =>
     areSameRecipients(recipientsOf(session), recipients) ? session : emptySession(epoch);
   const main = { ...valid(stored), storeKey, source: current, recipients };
-  if (fallback === undefined) return [main];
-  const repairKey = stateKeys.jointRepair(name);
-  const repair = valid(handoverTo(get(repairKey), epoch));
-  return [main, { ...repair, storeKey: repairKey, source: fallback, recipients }];
+  const repairs = fallbacks.map((source, slot) => {
+    const repairKey = stateKeys.jointRepair(name, slot);
+    return { ...valid(handoverTo(get(repairKey), epoch)), storeKey: repairKey, source, recipients };
+  });
+  return [main, ...repairs];
 }
 
 /** Whether every writer with announced keys has a share, and none was proven wrong. */

@@ -110,10 +110,12 @@ export const stateKeys = {
   snapshot: (epoch: number): string => `${keySpaces.snapshot}/${padded(epoch)}`,
   /** Who has the shares of a joint key, who had them before, and to whom they are being dealt. */
   jointNow: (name: string): string => `${keySpaces.jointKey}/now/${name}`,
-  jointBefore: (name: string): string => `${keySpaces.jointKey}/before/${name}`,
+  jointBefore: (name: string, slot = 0): string =>
+    `${keySpaces.jointKey}/before/${name}${slot === 0 ? "" : `/${slot}`}`,
   jointNext: (name: string): string => `${keySpaces.jointKey}/next/${name}`,
-  /** The session in which the holders in `jointBefore` reshare. */
-  jointRepair: (name: string): string => `${keySpaces.jointKey}/repair/${name}`,
+  /** The session in which the holders in a slot of `jointBefore` reshare. */
+  jointRepair: (name: string, slot: number): string =>
+    `${keySpaces.jointKey}/repair/${name}/${slot}`,
   /** The {@link Signing} with this id. */
   signing: (id: Digest): string => `${keySpaces.jointKey}/signing/${id}`,
   /** The newest checkpoint that a joint key signed. */

@@ -170,7 +170,8 @@ export class SharingV1 implements SharingRules {
     const isTime = next.agreed.size >= holders.needs && tsMs >= quorumSufficesAtMs(key, next);
     const isNamed = key.round > 0 || policy.publishers.length < limits.publishersMax;
     if ((!isAll && !isTime) || !isNamed) return;
-    this.#records.install([name, key], next, isAll ? undefined : this.#now(name));
+    const now = this.#now(name);
+    this.#records.install([name, key], next, isAll || now === undefined ? [] : [now]);
   }
 
   advance(name: string, key: JointKey): void {

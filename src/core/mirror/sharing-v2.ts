@@ -16,6 +16,7 @@ import {
 import {
   dealingsNeeded,
   dealingWork,
+  fallbacksMax,
   isShareOf,
   type KeyRecords,
   type SharingRules,
@@ -54,7 +55,7 @@ export function finishesAtMs(
 ): number | undefined {
   const { faults } = committee.configuration;
   if (session.enoughMs === 0 || session.agreed.size < quorumOf(faults)) return undefined;
-  // A new key has no earlier sharing to fall back on. The owner of an imported one cheats nobody but itself.
+  // A new key has no earlier sharing to fall back on. The owner of an imported one has dealt right shares to enough writers.
   const isNew = key.round === 0 && !session.dealings.has(0);
   if (isNew && key.dkg?.allowsAbsent !== true && !isConfirmed(session, committee)) return undefined;
   return session.enoughMs + (settled(session, committee) === faults.n ? 0 : confirmMs);
@@ -148,17 +149,15 @@ export class SharingV2 implements SharingRules {
 
   #updateCurrent(name: string, current: Custody): void {
     this.#records.setSharing(stateKeys.jointNow(name), current);
-    if (current.liars.size === 0 && isConfirmed(current, this.#view)) this.#dropFallback(name);
-  }
-
-  #dropFallback(name: string): void {
-    this.#records.setSharing(stateKeys.jointBefore(name), undefined);
-    this.#records.setSession(stateKeys.jointRepair(name), undefined);
+    if (current.liars.size === 0 && isConfirmed(current, this.#view))
+      this.#records.setFallbacks(name, []);
   }
 
   #onBlame(message: KeyMessage<"blames">, key: JointKey): string | undefined {
     const { ledger, config } = this.#records;
     const { key: name, place, says } = message;
+    // Nobody counts on the share of a convicted writer.
+    if (ledger.state.convicted.has(Author(place - 1))) return "KNOWN_LIAR";
     const { current, sessions } = this.#read(name);
     const candidates =
       current?.epoch === config.configuration.epoch ? [...sessions, current] : sessions;
@@ -195,9 +194,10 @@ export class SharingV2 implements SharingRules {
     const { ledger } = this.#records;
     const { tsMs, policy } = ledger.state;
     if (key.round === 0 && policy.publishers.length >= limits.publishersMax) return;
-    const hasSession = [stateKeys.jointNext, stateKeys.jointRepair].some((one) =>
-      ledger.get(one(name)),
+    const repairs = Array.from({ length: fallbacksMax }, (_, slot) =>
+      stateKeys.jointRepair(name, slot),
     );
+    const hasSession = [stateKeys.jointNext(name), ...repairs].some((one) => ledger.get(one));
     const hasConviction = ledger.events.some(({ type }) => type === "convicted");
     // Most batches end here, without decoding anything.
     if (!hasSession && !hasConviction) return;
@@ -206,22 +206,36 @@ export class SharingV2 implements SharingRules {
       (one) => tsMs >= (finishesAtMs(key, one, this.#view) ?? Infinity),
     );
     if (finished !== undefined)
-      return this.#records.install([name, key], finished, this.#fallbackFor(finished, sharings));
-    const { current, fallback } = sharings;
-    if (hasConviction && fallback && current?.epoch === this.#view.configuration.epoch)
+      return this.#records.install([name, key], finished, this.#fallbacksFor(finished, sharings));
+    const { current, fallbacks } = sharings;
+    if (hasConviction && fallbacks.length > 0 && current?.epoch === this.#view.configuration.epoch)
       this.#updateCurrent(name, current);
   }
 
-  /** Chooses the sharing from which a finished session can be repeated if one of its shares turns out to be wrong. */
-  #fallbackFor(finished: Session, { current, fallback }: Sharings): Custody | undefined {
-    if (isConfirmed(finished, this.#view)) return undefined;
-    if (fallback === undefined) return current;
-    // The current sharing was never confirmed. The older one is better as long as enough of its holders remain.
+  /**
+   * Chooses the sharings from which a finished session can be repeated if one of its shares turns out to be wrong. Nobody
+   * knows which confirmations were lies. So a sharing goes only if a newer one has the confirmations of the same writers,
+   * or to make room, and then the one with the fewest confirmations by present writers.
+   */
+  #fallbacksFor(finished: Session, { current, fallbacks }: Sharings): readonly Custody[] {
+    if (current === undefined || isConfirmed(finished, this.#view)) return [];
     const { configuration, configurationOf } = this.#records.config;
+    const confirmers = ({
+      epoch,
+      agreed,
+    }: Pick<Custody, "epoch" | "agreed">): readonly PublicKey[] =>
+      (configurationOf(epoch)?.members ?? []).flatMap(({ nodeKey }, i) =>
+        agreed.has(i + 1) ? [nodeKey] : [],
+      );
+    const newest = confirmers(finished);
+    // A sharing without a fallback is the last one that was confirmed, or the first one.
+    const kept = [...fallbacks, current].filter(
+      (one, i) => i === 0 || !confirmers(one).every((key) => newest.includes(key)),
+    );
+    if (kept.length <= fallbacksMax) return kept;
     const writers = new Set(configuration.members.map(({ nodeKey }) => nodeKey));
-    const holders = configurationOf(fallback.epoch)?.members ?? [];
-    const remaining = holders.filter(({ nodeKey }) => writers.has(nodeKey)).length;
-    return remaining >= fallback.holders.needs ? fallback : current;
+    const counts = kept.map((one) => confirmers(one).filter((key) => writers.has(key)).length);
+    return kept.toSpliced(counts.indexOf(Math.min(...counts)), 1);
   }
 }
 
