@@ -217,4 +217,32 @@ export const shareMutants = [
     says: "check calls a network sound whose release cannot be signed",
     test: "walk/secrets",
   },
+  {
+    file: "app/committee/key-erasure.js",
+    find: "!isKeyLost(network, shares)",
+    put: "true",
+    says: "shares: a lost key keeps every later epoch open",
+    test: "io/key-erasure",
+  },
+  {
+    file: "app/committee/key-erasure.js",
+    find: "current !== undefined && current.epoch !== network.epoch",
+    put: "current !== undefined && current.epoch !== network.epoch && role.state.tsMs < network.startMs + revertMs",
+    says: "shares: old keys are erased by time, before the resharing",
+    test: "io/key-erasure",
+  },
+  {
+    file: "app/committee/key-erasure.js",
+    find: "await updateSavedShares(owner, sharings);",
+    put: "",
+    says: "shares: a block key is erased without saving its share",
+    test: "io/key-erasure",
+  },
+  {
+    file: "app/committee/key-erasure.js",
+    find: "groupsOf(network).has(share.group)",
+    put: "true",
+    says: "shares: the share of a later group is erased",
+    test: "io/key-erasure",
+  },
 ];

@@ -25,10 +25,11 @@ import {
   signProposedChange,
   withSigners,
 } from "./change.ts";
-import { type CommonOptions, lengthFlag, withOutput, withTrust } from "./context.ts";
+import { type CommonOptions, lengthFlag, serversOf, withOutput, withTrust } from "./context.ts";
 import { requestIn } from "./join-request.ts";
 import { note, say, sayJson, sayTable } from "./output.ts";
 import { refoundCommand } from "./refound-commands.ts";
+import { secretFindings } from "./secret-findings.ts";
 import { protocolOverview, upgradeCommand } from "./upgrade-command.ts";
 
 /** Verbs for the committee and its epochs: `member`, `epoch`. */
@@ -364,6 +365,10 @@ async function showEpoch(options: CommonOptions): Promise<void> {
     );
   say(windowText(report, quorum));
   for (const line of lines) say(line);
+  // Operators read here whether they may stop a writer that they replaced.
+  const sources = { network: trust.network, servers: serversOf(options, trust) };
+  for (const { kind, why, next } of epoch === 0 ? [] : await secretFindings(sources))
+    if (kind === "unconfirmed" || kind === "not-received") say(`${why}: ${next}`);
 }
 
 /** Describes the current window of vulnerability (docs/concepts/epochs.md). */
