@@ -16,7 +16,7 @@ import { startTuned } from "../support/repute.ts";
 import { noEvidence } from "../support/signed-blocks.ts";
 import { founded, must, proposed, splitsOf, wish } from "../support/split.ts";
 
-const laterRelease = fileURLToPath(new URL("../support/later-release.js", import.meta.url));
+const laterRelease = fileURLToPath(new URL("./later-release.js", import.meta.url));
 const laterVersion = protocolVersions.newest + 1;
 
 /** Creates a network whose hosts are not started. */
