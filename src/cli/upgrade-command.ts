@@ -55,6 +55,12 @@ async function upgrade(options: UpgradeFlags): Promise<void> {
   const trust = await newestTrust(options);
   const report = await epochReport(options, trust);
   if (isSettled(report, version, options)) return;
+  // Signatures for two proposals do not add up.
+  for (const { id, change } of report.proposals)
+    if (change.startsWith(`upgrade to protocol version ${version},`))
+      note(
+        `warning: this upgrade is proposed already; to add a signature to that proposal: smalti member sign ${id.slice(0, 16)}`,
+      );
   const keys = await deciderKeys(options, trust);
   const listed = [...joiningServers(report), ...(await listedMirrors(trust))];
   const hosts = await askHosts([...writerServers(options, trust), ...listed], version);
