@@ -11,6 +11,7 @@ import { benchFloor } from "./floor.ts";
 import { benchFollowers, benchGrowth, benchLarge } from "./hosts.ts";
 import { benchLight } from "./light.ts";
 import { benchMirror } from "./mirror.ts";
+import { benchProtocols } from "./protocols.ts";
 import { benchReaders } from "./readers.ts";
 import { benchRegisters } from "./registers.ts";
 import { benchServe } from "./serve.ts";
@@ -102,6 +103,10 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
     ),
   growth: () => benchGrowth(isSmall ? 10 : Number(values.heights), isSmall ? 2 : 24),
   signing: () => (isSmall ? benchSigning([4], 1) : benchSigning([4, 13], 5)),
+  protocols: () =>
+    benchProtocols(
+      isSmall ? { rounds: 1, requests: 1, files: 5 } : { rounds: 15, requests: 25, files: 2000 },
+    ),
   soak: () => benchSoak(Number(values.minutes)),
 };
 const usual = [

@@ -1,5 +1,10 @@
-// Fuzzes for a long time: npm run fuzz -- [peers|http|dag] [options]. The default is `peers`, the messages of a peer.
-const targets = { peers: "wire-fuzz", http: "http-fuzz", dag: "dag-fuzz" };
+// Fuzzes for a long time: npm run fuzz -- [peers|http|dag|execution] [options]. The default is `peers`, the messages of a peer.
+const targets = {
+  peers: "wire-fuzz",
+  http: "http-fuzz",
+  dag: "dag-fuzz",
+  execution: "execution-fuzz",
+};
 const [, , given] = process.argv;
 const isNamed = given !== undefined && !given.startsWith("-");
 if (isNamed) process.argv.splice(2, 1);

@@ -10,6 +10,7 @@ import { say, sayJson } from "./output.ts";
 import { natural } from "./reading.ts";
 import { embargoText, type Finding, isNote, secretFindings } from "./secret-findings.ts";
 import type { Sources } from "./secret-reports.ts";
+import { skipFindings } from "./skip-findings.ts";
 import {
   hopeOf,
   isStuck,
@@ -60,6 +61,9 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   const findings = await lastingFindings({ network: trust.network, servers, enough: faults.f + 1 });
   const notes = findings.filter(isNote).map(reasonOf);
   problems.push(...findings.filter((one) => !isNote(one)).map(reasonOf));
+  const skipped = await skipFindings(trust, servers);
+  problems.push(...skipped.problems);
+  notes.push(...skipped.notes);
   problems.push(...files.flatMap((file) => lossOf(file, quorum)));
   if (silent.length <= faults.f + faults.c) problems.push(...(await stuckIn(waiting, trust)));
   problems.push(...(await obstructedIn(waiting, trust, findings)));

@@ -99,6 +99,10 @@ async function skipWithBug(world: World): Promise<void> {
     onPage: (page) => void units.push(...page.map(({ skip }) => skip.unit)),
   });
   assert.deepEqual(units, ["update", "message"]);
+  await assert.rejects(
+    world.type("check"),
+    /skipped a message of kind append from w0 in commit \d+.*skipped and refused update/s,
+  );
   fix();
 }
 

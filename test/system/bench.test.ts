@@ -29,6 +29,7 @@ const slow = [
   "tail",
   "arrivals",
   "signing",
+  "protocols",
 ];
 const names = isLong ? [...quick, ...slow] : quick;
 

@@ -17,6 +17,7 @@ export function skipRoute(server: FastifyInstance, now: () => GatewayHost): void
       .map(([leafIndex, skip]) => ({
         commit: skip.commit.index,
         epoch: skip.epoch,
+        tsMs: skip.tsMs,
         unit: skip.unit,
         id: skip.id ?? null,
         author: skip.author ?? null,

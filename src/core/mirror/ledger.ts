@@ -106,7 +106,8 @@ export class Ledger {
 
   /** Records that this batch left out a unit. */
   recordSkip({ unit, cause }: Skipped, epoch: number): void {
-    const skip: SkipLeaf = { ...unit, kind: "skip", epoch, commit: this.state.commit };
+    const { commit, tsMs } = this.state;
+    const skip: SkipLeaf = { ...unit, kind: "skip", epoch, commit, tsMs };
     this.writes.set(stateKeys.skip(this.append(skip)), encodeLeaf(skip));
     this.events.push({ type: "skipped", skip, cause });
   }

@@ -56,6 +56,8 @@ export interface SkipLeaf extends ExecutionUnit {
   readonly epoch: number;
   /** With its digest, because a split or a refounding uses an index again. */
   readonly commit: { readonly index: number; readonly digest: Digest };
+  /** Order time of the commit, POSIX milliseconds. */
+  readonly tsMs: number;
 }
 
 /** Identifies a unit within its batch. */
@@ -68,6 +70,7 @@ export function skipLeafFields(leaf: SkipLeaf): readonly Value[] {
   return [
     leaf.epoch,
     [leaf.commit.index, fromHex(leaf.commit.digest)],
+    leaf.tsMs,
     unitKinds.indexOf(leaf.unit),
     leaf.id === undefined ? null : fromHex(leaf.id),
     leaf.author ?? null,
@@ -77,7 +80,7 @@ export function skipLeafFields(leaf: SkipLeaf): readonly Value[] {
 
 /** Reads a whole skip leaf. */
 export const skipLeafShape: Shape<SkipLeaf> = (value, what) => {
-  const [, epoch, commit, code, id, author, messageKind] = fields(7)(value, what);
+  const [, epoch, commit, tsMs, code, id, author, messageKind] = fields(8)(value, what);
   const [index, hash] = fields(2)(commit, `${what}.commit`);
   const unit = unitKinds[natural()(code, `${what}.unit`)];
   require(unit !== undefined, `${what}.unit is known`);
@@ -86,6 +89,7 @@ export const skipLeafShape: Shape<SkipLeaf> = (value, what) => {
     kind: "skip",
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     commit: { index: natural()(index, `${what}.index`), digest: digest(hash, `${what}.digest`) },
+    tsMs: natural(2 ** 48 - 1)(tsMs, `${what}.tsMs`),
     unit,
     id: optional(digest)(id, `${what}.id`) ?? undefined,
     author: writer === null ? undefined : Author(writer),

@@ -1,6 +1,13 @@
 import { limits, type Result } from "../base/index.ts";
 import { numbersIn } from "./append.ts";
 import { readNode } from "./directory-node.ts";
+import { decodeSeal } from "./embargo-state.ts";
+import {
+  decodeCustody,
+  decodeHandover,
+  decodeSignedCheckpoint,
+  decodeSigning,
+} from "./joint-state.ts";
 import { keySpaces, stateKeys } from "./keys.ts";
 import { decodeLeaf } from "./leaves.ts";
 import {
@@ -33,6 +40,21 @@ const ofLength =
 const opaque: ValueCheck = () => undefined;
 const notReplicated: ValueCheck = () => "execution does not write entries of this kind";
 
+/** Decoders for the entries about threshold keys, by the second part of their keys. They throw. */
+const thresholdKeyDecoders: Readonly<Record<string, (value: Uint8Array) => unknown>> = {
+  now: decodeCustody,
+  before: decodeCustody,
+  next: decodeHandover,
+  repair: decodeHandover,
+  signing: decodeSigning,
+  checkpoint: decodeSignedCheckpoint,
+};
+
+const checkThresholdKey: ValueCheck = (value, key) => {
+  const decode = thresholdKeyDecoders[key.split("/")[1] ?? ""];
+  return decode === undefined ? notReplicated(value, key) : void decode(value);
+};
+
 /** A new key space needs a row here. */
 const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
   node: decodedBy(readNode),
@@ -55,8 +77,8 @@ const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
   hop: notReplicated,
   snapshot: decodedBy(decodeSnapshotRecord),
   file: notReplicated,
-  seal: opaque,
-  jointKey: opaque,
+  seal: (value) => void decodeSeal(value),
+  jointKey: checkThresholdKey,
   skip: decodedBy(decodeLeaf),
 };
 
