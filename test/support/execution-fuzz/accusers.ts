@@ -3,6 +3,8 @@ import { type Evidence, encodeEvidence } from "../../../src/core/accountability/
 import { Author, defined } from "../../../src/core/base/index.ts";
 import { lineageOf, type Network } from "../../../src/core/committee/index.ts";
 import {
+  encodeJointWord,
+  encodeWord,
   messageKinds,
   type OrderedMessage,
   readJointWord,
@@ -18,6 +20,7 @@ import {
 } from "../../../src/core/split/index.ts";
 import { type Cast, noteOf } from "../evidence-cast.ts";
 import { misdeeds } from "../evidence-deeds.ts";
+import { signAgain } from "./mutate.ts";
 import { type FuzzWorld, verifier } from "./world.ts";
 import { messageOf } from "./writers.ts";
 
@@ -51,6 +54,23 @@ export function misdeed(world: FuzzWorld): OrderedMessage {
   const network = dice.oneOf(...lineageOf(world.network).filter(({ faults }) => faults.n > 1));
   const evidence = dice.oneOf(...Object.values(misdeeds))(castOf(world, network));
   return accuse(world, evidence, network);
+}
+
+/** Evidence of false shares that any writer of any epoch signs now, whether or not it is still a writer. */
+export function falseShares(world: FuzzWorld): readonly OrderedMessage[] {
+  const network = world.dice.oneOf(...lineageOf(world.network).slice(-3));
+  const { epoch, writers } = network;
+  const place = 1 + world.dice.below(writers.length);
+  const cast = castOf(world, network);
+  const [share, part] = [misdeeds["false-share"](cast), misdeeds["false-part"](cast)];
+  assert.ok(share.kind === "false-share" && part.kind === "false-part");
+  return [
+    messageOf(world, ["share", encodeWord({ ...share.word, epoch, number: place })]),
+    messageOf(world, ["joint", encodeJointWord({ ...part.word, epoch, place })]),
+  ].flatMap((unsigned) => {
+    const message = { ...unsigned, bytes: signAgain(unsigned, world) };
+    return slander(world, message, message);
+  });
 }
 
 /** Accuses the signer of an ordered message about a share, whether or not it lied. `other` is any further message. */
