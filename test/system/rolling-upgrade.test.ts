@@ -81,7 +81,7 @@ async function dealShares(net: Net, program: string): Promise<string> {
 
 /** Checks that the writers can still sign with that key, and open that embargo. */
 async function assertSharesWork(net: Net, embargo: string): Promise<void> {
-  await publishFile(net, "to sign", "signed");
+  await publishFile(net, "to sign\n", "signed");
   assert.match(await net.must("ls", "signed"), /text\.sig/);
   await net.must("embargo", "lift", embargo);
   const isOut = async (): Promise<boolean> =>
