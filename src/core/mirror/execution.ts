@@ -9,8 +9,7 @@ import type { SignedJointWord } from "./joint-word.ts";
 import type { OutcomeCode } from "./leaves.ts";
 import type { DueRecord, HeightRecord } from "./records.ts";
 import type { SignedWord } from "./share-word.ts";
-import type { Skipped } from "./skip-set.ts";
-import type { SkipLeaf } from "./skips.ts";
+import type { SkipLeaf, Skipped } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
 import type { ChangesRef, SignedUpdate } from "./update.ts";
 

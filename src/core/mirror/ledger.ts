@@ -13,8 +13,7 @@ import {
   encodeHeightRecord,
   type HeightRecord,
 } from "./records.ts";
-import type { Skipped } from "./skip-set.ts";
-import type { SkipLeaf } from "./skips.ts";
+import type { SkipLeaf, Skipped } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
 
 /** Events that somebody waits to see certified: they make a checkpoint due at once. */

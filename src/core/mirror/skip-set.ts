@@ -2,7 +2,7 @@ import { assert, fromHex } from "../base/index.ts";
 import { encode } from "../codec/index.ts";
 import { taggedDigest } from "../crypto/index.ts";
 import type { OrderedMessage } from "./execution.ts";
-import { type BatchTask, type ExecutionUnit, unitKey } from "./skips.ts";
+import { type BatchTask, type ExecutionUnit, type Skipped, unitKey } from "./skips.ts";
 import type { PendingUpdate } from "./state.ts";
 import { messageKinds } from "./update.ts";
 
@@ -17,12 +17,6 @@ export type Scope =
   | { readonly message: OrderedMessage }
   | { readonly update: Pick<PendingUpdate, "id" | "publisher"> }
   | { readonly task: BatchTask };
-
-/** A unit that was left out, and the error that caused it; `undefined` if the certified log demanded it. */
-export interface Skipped {
-  readonly unit: ExecutionUnit;
-  readonly cause: { readonly error: unknown } | undefined;
-}
 
 /** A unit, and the group that replaces it after too many skips. */
 interface Units {

@@ -50,6 +50,12 @@ export interface ExecutionUnit {
   readonly messageKind: number | undefined;
 }
 
+/** A unit that was left out, and the error that caused it; `undefined` if the certified log demanded it. */
+export interface Skipped {
+  readonly unit: ExecutionUnit;
+  readonly cause: { readonly error: unknown } | undefined;
+}
+
 /** The log leaf of a skipped unit. It never holds the error's text, which may differ between hosts. */
 export interface SkipLeaf extends ExecutionUnit {
   readonly kind: "skip";
