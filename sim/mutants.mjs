@@ -4,7 +4,9 @@ import { broadcastMutants } from "./broadcast-mutants.mjs";
 import { durabilityMutants } from "./durability-mutants.mjs";
 import { embargoMutants } from "./embargo-mutants.mjs";
 import { jointKeyMutants } from "./joint-key-mutants.mjs";
+import { protocolMutants } from "./protocol-mutants.mjs";
 import { registerMutants } from "./register-mutants.mjs";
+import { serviceMutants } from "./service-mutants.mjs";
 import { shareMutants } from "./share-mutants.mjs";
 import { votingMutants } from "./voting-mutants.mjs";
 import { walkMutants } from "./walk-mutants.mjs";
@@ -19,6 +21,8 @@ export const mutants = [
   ...embargoMutants,
   ...jointKeyMutants,
   ...shareMutants,
+  ...protocolMutants,
+  ...serviceMutants,
   // ── the rule ──
   {
     file: `${dag}/decide.js`,
@@ -409,9 +413,9 @@ export const mutants = [
   },
   // ── mirror, checkpoints, readers ──
   {
-    file: "core/mirror/execute.js",
-    find: "yield* this.#executeContent();",
-    put: "yield* this.#executeContent();\n        else\n            this.#ledger.checkpoint();",
+    file: "core/mirror/guard.js",
+    find: "batch.applications === 0 && batch.messages.length === 0",
+    put: "false",
     says: "a commit that orders nothing makes a checkpoint",
   },
   {
@@ -1385,7 +1389,7 @@ export const mutants = [
   {
     file: "core/committee/approve.js",
     find: "?? administrators.find((key) => all.has(key))",
-    put: "[...all][0]",
+    put: "?? [...all][0]",
     says: "whoever names himself an administrator may propose",
   },
   {

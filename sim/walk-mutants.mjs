@@ -90,8 +90,8 @@ export const walkMutants = [
     put: "return undefined;\n    const next = nextEpoch(after, {",
     also: [
       "core/committee/membership.js",
-      "const mayWait = present",
-      "const mayWait = false && present",
+      "const mayWait = hasDatedRule",
+      "const mayWait = false && hasDatedRule",
     ],
     says: "a withdrawal may leave changes that rely on it",
     by: "walk",

@@ -42,6 +42,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} skipped a part of an ordered batch because of a bug. smalti check names it"
+      - alert: SmaltiUpgradeRequired
+        expr: smalti_upgrade_required > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} lacks the network's protocol version, and no longer follows it. Install the release that smalti status names"
       - alert: SmaltiNotConfirmed
         expr: time() - (smalti_confirmed_timestamp_seconds > 0) > 3600
         labels: { severity: critical }

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { defined } from "../../src/core/base/index.ts";
-import { epochOf } from "../../src/core/committee/index.ts";
-import { scalars, writeMultiple } from "../../src/core/crypto/index.ts";
+import { defined, type PublicKey } from "../../src/core/base/index.ts";
+import { epochOf, type Network } from "../../src/core/committee/index.ts";
+import { type Signer, scalars, writeMultiple } from "../../src/core/crypto/index.ts";
 import {
   type JointSaying,
   readJointWord,
@@ -20,7 +20,19 @@ import {
 import { numberProofBytes, randomNumber } from "../../src/core/secret/index.ts";
 import { encryptShares } from "../../src/core/secret/numbers.ts";
 import { provePossession } from "../../src/core/secret/pedpop.ts";
-import type { JointWorld, Lie, Writer } from "./joint-world.ts";
+
+/** The keys of a liar. */
+interface Writer {
+  readonly node: { readonly signer: Signer };
+  readonly keys: ReadonlyMap<PublicKey, { readonly signer: Signer }>;
+}
+
+/** What a liar sees of its network. */
+interface JointWorld {
+  readonly network: Network;
+  readonly history: readonly SignedJointWord[];
+  sharesOf(writer: Writer, name: string): readonly bigint[];
+}
 
 type Dealing = Extract<JointSaying, { kind: "deals" }>;
 
@@ -130,8 +142,8 @@ export const jointLies = {
 } as const satisfies Record<string, Twist>;
 
 /** Has a writer send what a lie makes of its messages. */
-export function lying(twist: Twist, world: JointWorld): Lie {
-  return (wire, _, writer) => {
+export function lying(twist: Twist, world: JointWorld) {
+  return (wire: Uint8Array, _: string, writer: Writer): Uint8Array | undefined => {
     const read = readJointWord(wire);
     assert.ok(read.ok);
     const { signature: __, ...word } = read.value;

@@ -11,12 +11,14 @@ import {
 import { type EpochConfiguration, epochOf, type Network } from "../../core/committee/index.ts";
 import type { Verifier } from "../../core/crypto/index.ts";
 import {
+  decodeCustody,
   decodeLeaf,
   messageKinds,
   readJointWord,
   senderFault,
   sessionsOf,
   sharingsOf,
+  stateKeys,
 } from "../../core/mirror/index.ts";
 import type { StateStore } from "../../io/ports/index.ts";
 import { OncePerCommit } from "../committee/index.ts";
@@ -128,9 +130,11 @@ export class JointKeyDesk {
   }
 
   #unconfirmed(name: string): Pick<JointKeyRow, "unconfirmed" | "fallbackEpochs"> {
-    const { current, fallbacks } = sharingsOf(name, { get: (key) => this.#get(key) });
+    const stored = this.#get(stateKeys.jointNow(name));
+    const current = stored && decodeCustody(stored);
     const silent = this.#of.network.writers.filter((_, i) => current?.agreed.has(i + 1) === false);
     if (silent.length === 0) return {};
+    const { fallbacks } = sharingsOf(name, { get: (key) => this.#get(key) });
     const fallbackEpochs = fallbacks.map(({ epoch }) => epoch);
     return { unconfirmed: silent.map((writer) => writer.name), fallbackEpochs };
   }
