@@ -182,4 +182,53 @@ export const walkMutants = [
     put: "if (true)",
     says: "honest writers jump over rounds, however many may cheat",
   },
+  {
+    file: "core/mirror/key-dealer.js",
+    find: "return proof && { kind",
+    put: `if (!isV2) return { kind: "complains", dealer: wrong.place, dealing: jointWordId(wrong), ...reveal(wrong.says, { ...holder, about }, this.#secrets.random) };
+        return proof && { kind`,
+    also: [
+      "core/mirror/key-dealer.js",
+      "import { dealingsNeeded }",
+      'import { revealSharedSecret as reveal } from "../secret/numbers.js";\nimport { dealingsNeeded }',
+    ],
+    says: "writers complain in protocol version 1",
+    by: "walk",
+  },
+  {
+    file: "core/secret/pedpop.js",
+    find: "function isPossessed({ shares, encryption }, dealing, place) {",
+    put: "function isPossessed({ shares, encryption }, dealing, place) { if (place > 0) return true;",
+    says: "a dealer may use ephemeral keys that it does not know",
+    by: "walk",
+  },
+  {
+    file: "core/accountability/verdict.js",
+    find: "const author = court.network.writers.find(",
+    put: `assert(evidence.kind !== "false-share" || network.writers[evidence.word.number - 1]?.nodeKey === culprit, "planted");
+    const author = court.network.writers.find(`,
+    says: "the judge looks up the index of a former writer in a later committee",
+    by: "walk",
+  },
+  {
+    file: "core/mirror/sharing-v2.js",
+    find: "current === undefined || isConfirmed(finished, this.#view)",
+    put: "true",
+    says: "the silence of a cheated writer counts as consent, and no fallback stays",
+    by: "walk",
+  },
+  {
+    file: "app/committee/key-erasure.js",
+    find: "!isKeyLost(network, shares)",
+    put: "shares !== undefined",
+    says: "a key that a refounding lost keeps the epoch open",
+    by: "walk",
+  },
+  {
+    file: "app/committee/key-erasure.js",
+    find: "if (isKnown && !needed.has(id))",
+    put: "if (false)",
+    says: "saved shares are never erased",
+    by: "walk",
+  },
 ];

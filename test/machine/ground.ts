@@ -9,6 +9,7 @@ import type { Ground } from "../walk/world.ts";
 import { play } from "./events.ts";
 import { copyStores, cutOff, MachineHost, newDisks, setClock, smalti } from "./hosts.ts";
 import { favour, newNetwork, newPort } from "./sockets.ts";
+import { resetTap, tap } from "./tap.ts";
 import { begin } from "./time.ts";
 
 /** Hosts that could not continue, and why. */
@@ -21,6 +22,7 @@ export const simulated: Ground = {
     begin(seed);
     newNetwork();
     newDisks();
+    resetTap();
     return play(story);
   },
   failures,
@@ -55,6 +57,7 @@ export const simulated: Ground = {
   setClock,
   cutOff,
   favour,
+  tap,
   backup: async (home) => {
     const [restore, putBack] = [await backup(home), copyStores(join(home, "data"))];
     return async () => {

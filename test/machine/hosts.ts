@@ -33,6 +33,9 @@ async function openState(directory: string): Promise<StateStore> {
   return store;
 }
 
+/** The state store in a directory, once a host has opened it. */
+export const storeIn = (directory: string): StateStore | undefined => stores.get(directory);
+
 /** Copies the state stores below a directory. Returns how to put them back. */
 export function copyStores(directory: string): () => void {
   const isBelow = (path: string): boolean => path.startsWith(directory);

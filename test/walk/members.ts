@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { EpochTrust } from "../../src/app/client/index.ts";
 import type { EpochReport } from "../../src/app/gateway/index.ts";
 import { limits, type Prng, protocolVersions } from "../../src/core/base/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
@@ -47,9 +46,8 @@ export async function endEpoch(world: World): Promise<void> {
 
 /** Writers and their signing keys, as a client finds them. */
 async function keysOf(world: World): Promise<ReadonlyMap<string, string>> {
-  const trust = new EpochTrust(world.net.trust);
-  for (const server of world.honest) await trust.advance(server).catch(() => false);
-  return new Map(trust.network.writers.map(({ name, blockKey }) => [name, blockKey]));
+  const { writers } = await world.newestNetwork();
+  return new Map(writers.map(({ name, blockKey }) => [name, blockKey]));
 }
 
 /** Waits until all hosts have ordered the same, so that none of them is needed for it. */

@@ -5,6 +5,8 @@ import type { Setting } from "./world.ts";
 type Story = Pick<Setting, "consensus" | "lie" | "writers" | "protocol"> & {
   readonly says: string;
   readonly seed?: number;
+  /** Whether it takes long although it has few steps. */
+  readonly isSlow?: boolean;
   /** A step draws from the number of its place, unless it names another. */
   readonly steps: readonly (StepName | WalkStep)[];
 };
@@ -366,11 +368,80 @@ const stories: readonly Story[] = [
       "a release appears",
     ],
   },
+  ...[1, 2].flatMap((protocol): readonly Story[] => [
+    {
+      says: `protocol ${protocol}: no complaint about reused ephemeral keys reveals a share`,
+      consensus: "dag",
+      lie: "scripted shares",
+      protocol,
+      steps: [
+        "publish a release that appears later",
+        "the liar deals with the ephemeral keys of other secrets",
+      ],
+    },
+    {
+      says: `protocol ${protocol}: a writer that was replaced is convicted, and stops nobody`,
+      isSlow: true,
+      consensus: "dag",
+      lie: "scripted shares",
+      protocol,
+      steps: [
+        "publish a release that appears later",
+        "the liar is replaced, and sends false shares",
+        "a release appears",
+      ],
+    },
+    {
+      says: `protocol ${protocol}: a key that a refounding lost keeps no epoch open`,
+      isSlow: true,
+      consensus: "dag",
+      protocol,
+      steps: [
+        "the writers make a key",
+        "lose two writers, and refound the network",
+        "end the epoch",
+      ],
+    },
+  ]),
+  {
+    says: "a writer that was cheated while it was down for hours gets a share",
+    isSlow: true,
+    consensus: "dag",
+    lie: "scripted shares",
+    steps: ["the writers make a key", "the liar cheats a writer that is down for hours"],
+  },
+  {
+    says: "signed releases wait through an upgrade and a refounding, and appear once the key is revoked",
+    consensus: "dag",
+    protocol: 1,
+    steps: [
+      "the writers make a key",
+      "publish a signed release that appears later",
+      "publish a later release that its rule cannot sign",
+      "publish a signed release that appears later",
+      "upgrade the protocol",
+      "a release appears",
+      "a release appears",
+      "check the network",
+      "lose two writers, and refound the network",
+      "a release appears",
+      "check the network",
+      "the key is revoked",
+    ],
+  },
+  {
+    says: "each of many expensive requests of one client gets its response",
+    consensus: "dag",
+    steps: ["publish", "one client sends many expensive requests"],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */
-export const past: readonly Walk[] = stories.map(({ says, steps, ...setting }) => ({
-  says,
-  setting: { seed: 1, ...setting },
-  steps: steps.map((step, i) => (typeof step === "string" ? { name: step, seed: i } : step)),
-}));
+export const past: readonly (Walk & { readonly isShort: boolean })[] = stories.map(
+  ({ says, steps, isSlow, ...setting }) => ({
+    says,
+    isShort: steps.length <= 4 && isSlow !== true,
+    setting: { seed: 1, ...setting },
+    steps: steps.map((step, i) => (typeof step === "string" ? { name: step, seed: i } : step)),
+  }),
+);

@@ -6,14 +6,16 @@ import { loadKeyFile } from "../../src/io/files/index.ts";
 import { until } from "../support/until.ts";
 import { accidents } from "./accidents.ts";
 import { buckets } from "./buckets.ts";
+import { cheats } from "./cheats.ts";
 import { embargoes } from "./embargoes.ts";
 import { handOvers } from "./hand-overs.ts";
 import { jointKeys } from "./joint-keys.ts";
 import { members } from "./members.ts";
 import type { Operation } from "./operation.ts";
+import { assertVerdict } from "./settled.ts";
 import { splits } from "./split.ts";
 import { strangers } from "./strangers.ts";
-import { sameText, statusOf, type World } from "./world.ts";
+import { isCalmButForShares, sameText, statusOf, type World } from "./world.ts";
 
 const publisherOf = ({ net }: World): readonly string[] => ["--key", net.publisherKey];
 
@@ -188,6 +190,7 @@ export const operations = {
   },
   ...embargoes,
   ...jointKeys,
+  ...cheats,
   ...members,
   ...handOvers,
   ...accidents,
@@ -202,6 +205,12 @@ export const operations = {
       const values = read.map(({ value }: { readonly value: string }) => value);
       assert.deepEqual(values, [world.model.registers.get("n0"), world.model.registers.get("n1")]);
     },
+  },
+  "check the network": {
+    weight: 2,
+    isSteady: true,
+    when: (model) => isCalmButForShares(model) && model.files.size + model.embargoes.size > 0,
+    run: assertVerdict,
   },
   // Writers confirm the state once a minute. Something may happen at any time after that.
   "a quiet while": {
@@ -221,11 +230,34 @@ export interface WalkStep {
 export const operationOf = ({ name }: WalkStep): Operation => operations[name];
 
 /** Draws a list of steps. Whether each is possible is seen when its turn comes. */
-export function drawSteps(random: Prng, count: number): readonly WalkStep[] {
-  const names = Object.keys(operations) as StepName[];
+export function drawSteps(
+  random: Prng,
+  count: number,
+  names: readonly StepName[] = Object.keys(operations) as StepName[],
+): readonly WalkStep[] {
   const lots = names.flatMap((name) => Array<typeof name>(operations[name].weight).fill(name));
   return Array.from({ length: count }, () => ({
     name: lots[random.below(lots.length)] ?? "publish",
     seed: random.below(2 ** 30),
   }));
+}
+
+/** The steps that use secrets, or move them. */
+const secretSteps: readonly StepName[] = [
+  ...(Object.keys({ ...embargoes, ...jointKeys, ...cheats }) as StepName[]),
+  "end the epoch",
+  "replace a writer",
+  "a fourth writer joins",
+  "upgrade the protocol",
+  "lose two writers, and refound the network",
+  "stop a writer",
+  "start it again",
+  "lose a disk",
+  "check the network",
+];
+
+/** Draws a list of such steps. It begins with a key, since most of them need one. */
+export function drawSecretSteps(random: Prng, count: number): readonly WalkStep[] {
+  const first = drawSteps(random, 1, ["the writers make a key"]);
+  return [...first, ...drawSteps(random, count - 1, secretSteps)];
 }

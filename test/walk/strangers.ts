@@ -8,7 +8,7 @@ import { type Signer, sha256 } from "../../src/core/crypto/index.ts";
 import { signChange } from "../../src/core/mirror/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import type { Operation } from "./operation.ts";
-import type { World } from "./world.ts";
+import { isCalm, type World } from "./world.ts";
 
 /** Sends something that a host may refuse. It may also be killed meanwhile. */
 const post = (url: string, body: Uint8Array): Promise<unknown> =>
@@ -88,6 +88,30 @@ async function flood(world: World, signer: Signer, random: Prng): Promise<void> 
   }
 }
 
+/** Sends many expensive requests to one host at once. They take turns, and each must get its response. */
+async function requestMuch(world: World, random: Prng): Promise<void> {
+  const url = world.honest[random.below(world.honest.length)];
+  const [tree, files] = defined([...world.model.files][0], "a tree");
+  const [path, text] = defined([...files][0], "a file");
+  const digest = sha256(Buffer.from(text));
+  const targets = [
+    `/${tree}/${path}`,
+    `/${tree}/?find=f`,
+    "/.smalti/v1/heights?limit=1000",
+    `/.smalti/v1/possession/${digest}?nonce=${digest}`,
+  ];
+  const headers = { "accept-signature": 'sig=();nonce="walk"' };
+  world.typed.push("# one client sends 48 expensive requests at once");
+  const request = async (_: unknown, i: number): Promise<void> => {
+    const target = targets[i % targets.length];
+    const signal = AbortSignal.timeout(10_000);
+    const response = await fetch(`${url}${target}`, { headers, signal });
+    await response.arrayBuffer();
+    assert.ok(response.status < 500, `${target}: status ${response.status}`);
+  };
+  await Promise.all(Array.from({ length: 48 }, request));
+}
+
 /** What people do who want to harm a network and run none of its hosts. */
 export const strangers = {
   "a client cheats with registers": {
@@ -99,6 +123,12 @@ export const strangers = {
     weight: 2,
     when: ({ files }) => files.size > 0,
     run: accuseInventions,
+  },
+  "one client sends many expensive requests": {
+    weight: 1,
+    isSteady: true,
+    when: (model) => isCalm(model) && model.files.size > 0,
+    run: requestMuch,
   },
   "one administrator floods the others": {
     weight: 2,

@@ -40,9 +40,7 @@ for (const [length, isShort, when] of [
   ["long", false, whenAll],
 ] as const)
   test(`${length} walks that once failed`, when, () => {
-    const numbers = past.flatMap((walk, i) =>
-      walk.steps.length <= 4 === isShort ? [String(i + 1)] : [],
-    );
+    const numbers = past.flatMap((walk, i) => (walk.isShort === isShort ? [String(i + 1)] : []));
     const share = (lane: number) => ["--past", ...numbers.filter((_, i) => i % 2 === lane)];
     return hold([share(0), share(1)], numbers.length);
   });

@@ -7,9 +7,13 @@ import { until } from "../support/until.ts";
 import { disturb } from "./accidents.ts";
 import { compareBucket } from "./buckets.ts";
 import { compareEmbargoes } from "./embargoes.ts";
+import { Observer } from "./observer.ts";
 import { compareRegisters } from "./registers.ts";
-import { drawSteps, operationOf, type WalkStep } from "./steps.ts";
-import { type Ground, type Setting, sameText, World } from "./world.ts";
+import { assertSecrecy } from "./secrecy.ts";
+import { assertEpochsClosed, assertIdle, assertVerdict } from "./settled.ts";
+import { silence } from "./share-lies.ts";
+import { drawSecretSteps, drawSteps, operationOf, type WalkStep } from "./steps.ts";
+import { type Ground, isShareLie, type Setting, sameText, World } from "./world.ts";
 
 const lies = ["corrupt", "stale", "withhold", "forget", "drip"] as const;
 
@@ -86,6 +90,8 @@ async function check(world: World): Promise<void> {
   });
   await compareRegisters(world, readableMs);
   assert.deepEqual(world.ground.failures ?? [], [], "no host stops by itself");
+  assert.deepEqual(world.observer?.skipped ?? [], [], "execution skips nothing");
+  await assertSecrecy(world);
   await compareBucket(world);
   // A liar that was replaced is known by its key only.
   const liars = world.net.trust.network.writers
@@ -103,30 +109,25 @@ async function check(world: World): Promise<void> {
 /** Time within which a host that was away must have everything, milliseconds. */
 const wholeMs = 60_000;
 
+/** With all honest hosts up, and the liar silent about shares, nothing may be amiss but what the model knows of. */
+async function checkSettled(world: World): Promise<void> {
+  const { model, observer } = world;
+  if (observer?.liar !== undefined) observer.liar.strategy = silence;
+  // A new network has no state that it could show.
+  const isBegun = model.files.size + model.log.size + model.embargoes.size > 0;
+  if (isBegun && (model.liars.size === 0 || isShareLie(model.lie))) await assertVerdict(world);
+  await assertEpochsClosed(world);
+  await assertIdle(world);
+  await assertSecrecy(world);
+}
+
 /** At the end, all hosts are up, and each honest one alone must give everything. Then its data must be sound. */
 export async function checkEach(world: World): Promise<void> {
   const { model, hosts } = world;
   for (const name of model.wrongClocks) world.ground.setClock?.(name, 0);
   for (const name of model.stopped) await world.host(name).start();
-  // With nobody lying and everybody up, nothing may be amiss. A new network has no state that it could show.
-  if (model.liars.size === 0 && !model.isOver && model.files.size + model.log.size > 0) {
-    // Only the loss of the key in a refounding is a problem, for as long as nobody revokes it.
-    const isKeyLost = model.files.has("signed") && !model.holdsKey;
-    const isAsExpected = (): Promise<boolean> =>
-      world.type("check").then(
-        () => !isKeyLost,
-        (error: unknown) =>
-          isKeyLost &&
-          String(error)
-            .match(/problem: .{0,17}/g)
-            ?.join() === "problem: key joint is lost",
-      );
-    await until(
-      isAsExpected,
-      wholeMs,
-      isKeyLost ? "the lost key is the only problem" : "the whole network is sound",
-    );
-  }
+  model.stopped.clear();
+  await checkSettled(world);
   const kept = hosts.filter(({ name, isRunning }) => isRunning && !model.liars.has(name));
   for (const { name, url } of kept) {
     let why = "";
@@ -163,6 +164,7 @@ export function take(
 ): Promise<WalkFailure | undefined> {
   return ground.play(setting.seed, async () => {
     const world = await World.start(setting, ground);
+    world.observer = ground.tap && new Observer(world, ground.tap, setting);
     try {
       for (const [at, step] of steps.entries()) {
         const why = await takeStep(world, step);
@@ -183,6 +185,7 @@ export async function takeStep(world: World, step: WalkStep): Promise<Error | un
   const operation = operationOf(step);
   if (operation.when?.(world.model) === false) return undefined;
   const random = new Prng(step.seed);
+  world.observer?.liar?.drawStrategy(new Prng(step.seed + 1));
   try {
     const disturbed = operation.isSteady === true ? undefined : disturb(world, random);
     // Awaited below, unless the operation fails first.
@@ -225,13 +228,15 @@ export interface Walk {
   readonly steps: readonly WalkStep[];
 }
 
-/** Draws a walk. */
+/** Draws a walk. Two seeds of 16 are about threshold keys and embargoes. */
 export function walkOf(seed: number, steps: number): Walk {
   const random = new Prng(seed);
   const consensus = ["dag", "dag", "pbft", "collector"][random.below(4)] ?? "dag";
-  const possible = consensus === "dag" ? lies : ([...lies, "reopen"] as const);
+  const isAboutSecrets = seed % 16 === 3 || seed % 16 === 4;
+  const others = consensus === "dag" ? lies : ([...lies, "reopen"] as const);
+  const possible = isAboutSecrets ? Array<"shares">(4).fill("shares") : others;
   const lie = [undefined, undefined, ...possible][random.below(2 + possible.length)];
-  const drawn = drawSteps(random, steps);
+  const drawn = (isAboutSecrets ? drawSecretSteps : drawSteps)(random, steps);
   const isSmall = consensus === "dag" && lie === undefined && random.below(2) === 0;
   const protocol = random.below(3) === 0 ? protocolVersions.oldest : protocolVersions.newest;
   const setting = { seed, consensus, lie, protocol, writers: isSmall ? 3 : 4 } as const;

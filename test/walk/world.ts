@@ -6,18 +6,38 @@ import { EpochTrust, MirrorClient } from "../../src/app/client/index.ts";
 import type { HostStatus } from "../../src/app/gateway/index.ts";
 import type { LoadedTrust } from "../../src/app/genesis/index.ts";
 import { defined, type Prng, protocolVersions } from "../../src/core/base/index.ts";
+import type { Network } from "../../src/core/committee/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import { createKeyFile, loadKeyFile } from "../../src/io/files/index.ts";
 import type { HostFault, TestHost } from "../../testing/network/index.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
 import type { Ran } from "../support/net.ts";
+import type { Observer } from "./observer.ts";
+import type { Tap } from "./tap.ts";
+
+/** A release that has not appeared yet. */
+export interface Release {
+  readonly tree: string;
+  readonly files: Map<string, string>;
+  /** Whether a signing rule covers its file `small`, and whether the rule's form can sign that. */
+  rule?: "signable" | "unsignable" | undefined;
+}
+
+/** A writer that lies about shares does so at random, or only where a step scripts it. */
+type ShareLie = "shares" | "scripted shares";
+
+export const isShareLie = (lie: Setting["lie"]): lie is ShareLie =>
+  lie === "shares" || lie === "scripted shares";
 
 /** What a client must be able to read: everything that was acknowledged. It knows nothing of how hosts agree. */
 export interface Model {
   /** Tree → path → text. */
   readonly files: Map<string, Map<string, string>>;
   /** Id → a release that waits for its time. */
-  readonly embargoes: Map<string, { readonly tree: string; readonly files: Map<string, string> }>;
+  readonly embargoes: Map<string, Release>;
+  /** Ids of the embargoes whose time has come, and of those among them whose release cannot be signed. */
+  readonly lifted: Set<string>;
+  readonly stuck: Set<string>;
   /** Index → message. */
   readonly log: Map<number, string>;
   readonly registers: Map<string, string | undefined>;
@@ -38,6 +58,8 @@ export interface Model {
   readonly wrongClocks: Set<string>;
   /** Whether a clock was ever wrong. What its host signed then may vouch for the state long after. */
   hadWrongClock: boolean;
+  /** Whether the policy names a joint key. */
+  hasKey: boolean;
   /** Whether the writers can sign with their joint key: a refounding loses the shares of half of them. */
   holdsKey: boolean;
   /** The network has split: its halves have different futures. */
@@ -46,7 +68,7 @@ export interface Model {
   readonly invented: Set<string>;
   /** Hosts that lie, as long as they run. */
   readonly liars: ReadonlySet<string>;
-  readonly lie: HostFault | undefined;
+  readonly lie: Setting["lie"];
   /** Hosts that keep their content in the bucket. */
   readonly inBucket: Set<string>;
 }
@@ -54,6 +76,10 @@ export interface Model {
 /** Whether all writers are up, honest and on time. Then one of them may fail. */
 export const isCalm = ({ stopped, wrongClocks, liars, writers }: Model): boolean =>
   stopped.size === 0 && wrongClocks.size === 0 && !writers.some((name) => liars.has(name));
+
+/** The same, but a writer may lie about shares. Keys and embargoes must work then. */
+export const isCalmButForShares = (model: Model): boolean =>
+  isCalm(isShareLie(model.lie) ? { ...model, liars: new Set() } : model);
 
 /** Whether the committee bears a liar. Three writers bear a crash only. */
 export const mayLie = ({ writers }: Pick<Model, "writers">): boolean => writers.length > 3;
@@ -73,7 +99,7 @@ export interface Setting {
   readonly seed: number;
   readonly consensus: string;
   /** How one of the four writers lies, if it does. */
-  readonly lie?: HostFault | undefined;
+  readonly lie?: HostFault | ShareLie | undefined;
   /** Default: four. */
   readonly writers?: 3 | 4;
   /** Protocol version of the first epoch. Default: the newest. */
@@ -126,6 +152,8 @@ export interface Ground {
   readonly cutOff?: (hosts: readonly string[], from?: readonly string[]) => () => void;
   /** Gives a host faster lines than all others have, if that is possible here. */
   readonly favour?: (host: string) => void;
+  /** The inside of the hosts, if it can be reached here. */
+  readonly tap?: Tap;
   /** Why hosts could not continue, if that is known here. */
   readonly failures?: readonly string[];
   /** Length of a quiet while, milliseconds. */
@@ -146,6 +174,8 @@ export class World {
   readonly bucket: MemoryBucket;
   /** Host → how to put back a copy of its data. */
   readonly backups = new Map<string, () => Promise<void>>();
+  /** Set by a walk whose ground has a tap. */
+  observer: Observer | undefined;
   #files = 0;
 
   private constructor(
@@ -174,6 +204,9 @@ export class World {
       wrongClocks: new Set(),
       hadWrongClock: false,
       invented: new Set(),
+      lifted: new Set(),
+      stuck: new Set(),
+      hasKey: false,
       holdsKey: false,
       isOver: false,
       inBucket: new Set(),
@@ -187,16 +220,17 @@ export class World {
     const directory = await mkdtemp(join(tmpdir(), "smalti-walk-"));
     // If there are primaries, the first writer is the first one in each epoch.
     const liar = consensus === "dag" ? "w1" : "w0";
-    const liars = lie === undefined ? {} : { [liar]: lie };
+    const liars = lie === undefined || isShareLie(lie) ? {} : { [liar]: lie };
     // Its attack is a race, which it must win in every view.
     if (lie === "reopen") ground.favour?.(liar);
     const net = await ground.found({ writers, readers: 1, consensus, protocol, liars });
     const bucket = await MemoryBucket.open();
-    const lying = { liars: new Set(Object.keys(liars)), lie };
+    const lying = { liars: new Set(lie === undefined ? [] : [liar]), lie };
     const world = new World({ net, bucket, ...lying }, directory, ground);
     const rules = `--protocol ${protocol} --embargoes --joint-keys`;
     world.typed.push(`smalti testnet --writers ${writers} --readers 1 ${rules}`);
-    if (lie !== undefined) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
+    if (isShareLie(lie)) world.typed.push(`# ${liar} lies about shares`);
+    else if (lie !== undefined) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
     return world;
   }
 
@@ -253,6 +287,13 @@ export class World {
   reader(servers: readonly string[] = this.hosts.map(({ url }) => url)): MirrorClient {
     const trust = new EpochTrust(this.net.trust);
     return new MirrorClient({ trust, servers, maxAgeS: 600 });
+  }
+
+  /** The network in its newest epoch, as a client finds it. */
+  async newestNetwork(): Promise<Network> {
+    const trust = new EpochTrust(this.net.trust);
+    for (const server of this.honest) await trust.advance(server).catch(() => false);
+    return trust.network;
   }
 
   /** Types a command to the hosts that are up. Throws what it says if it fails. */

@@ -1,0 +1,68 @@
+import { join } from "node:path";
+import { SharedEffects } from "../../src/app/node/effects.ts";
+import { Reader } from "../../src/app/node/reader.ts";
+import { Writer } from "../../src/app/node/writer.ts";
+import { ok, type Result } from "../../src/core/base/index.ts";
+import { postMessage } from "../walk/post-message.ts";
+import type { Tap, TapListener } from "../walk/tap.ts";
+import { type Life, life, plan } from "./events.ts";
+import { storeIn } from "./hosts.ts";
+
+type Role = Pick<Writer, "state" | "order"> & { start(): unknown };
+
+/** Host → its newest role, and the process that runs it. */
+const roles = new Map<string, { readonly role: Role; readonly process: Life }>();
+let observer: { readonly listener: TapListener; readonly process: Life } | undefined;
+let isBypassed = false;
+
+function instrument(prototype: Role): void {
+  const { start, order } = prototype;
+  prototype.start = function (this: Role): unknown {
+    roles.set(life().name, { role: this, process: life() });
+    return start.call(this);
+  };
+  prototype.order = function (this: Role, kind: number, bytes: Uint8Array): Result<void> {
+    const isTaken = !isBypassed && observer?.listener.onSubmit({ host: life().name, kind, bytes });
+    return isTaken === true ? ok(undefined) : order.call(this, kind, bytes);
+  };
+}
+
+instrument(Writer.prototype);
+instrument(Reader.prototype);
+
+const { perform } = SharedEffects.prototype;
+SharedEffects.prototype.perform = function (this: SharedEffects, effect): void {
+  if (effect.type === "mirror") observer?.listener.onEvent(life().name, effect.event);
+  perform.call(this, effect);
+};
+
+/** Begins with a new machine, which nobody observes. */
+export function resetTap(): void {
+  roles.clear();
+  observer = undefined;
+}
+
+/** The tap of the simulated machine. */
+export const tap: Tap = {
+  listen: (listener) => {
+    observer = { listener, process: life() };
+  },
+  submit: (submission, writers) => {
+    const running = roles.get(submission.host);
+    if (running === undefined) return;
+    const submit = (): void => {
+      const role = roles.get(submission.host)?.role ?? running.role;
+      isBypassed = true;
+      const submitted = role.order(submission.kind, submission.bytes);
+      isBypassed = false;
+      if (!submitted.ok) void postMessage(submission, writers);
+    };
+    plan(0, submit, running.process);
+  },
+  later: (ms, work) => void plan(ms, () => void work(), observer?.process),
+  replica: ({ name, home }) => {
+    const [running, store] = [roles.get(name), storeIn(join(home, "data", "state"))];
+    if (running === undefined || running.process.isOver || store === undefined) return undefined;
+    return { state: running.role.state, get: (key) => store.get(key) };
+  },
+};

@@ -1,0 +1,63 @@
+import type { MirrorEvent } from "../../src/core/mirror/index.ts";
+import { ShareLiar } from "./share-liar.ts";
+import type { Replica, Submission, Tap, TapListener } from "./tap.ts";
+import { isAboutShares, Transcript } from "./transcript.ts";
+import { isShareLie, type Setting, type World } from "./world.ts";
+
+/** Watches all hosts from the inside, and hands the messages of a writer that lies about shares to its liar. */
+export class Observer implements TapListener {
+  readonly transcript: Transcript = new Transcript();
+  readonly liar: ShareLiar | undefined;
+  /** What the execution guard of any host skipped. */
+  readonly skipped: string[] = [];
+  /** Whether an honest host has executed evidence against the liar. */
+  isLiarConvicted = false;
+  /** Number of messages that the services of honest hosts have submitted. */
+  submitted = 0;
+  /** Delay of honest messages about shares, milliseconds. It lets the liar see them, and be ordered first. */
+  delayMs = 0;
+  readonly #world: World;
+  readonly #tap: Tap;
+
+  constructor(world: World, tap: Tap, { seed, lie }: Setting) {
+    this.#world = world;
+    this.#tap = tap;
+    const [name = ""] = world.model.liars;
+    const options = { name, seed, tap, transcript: this.transcript };
+    this.liar = isShareLie(lie) ? new ShareLiar(world, options) : undefined;
+    if (this.liar !== undefined && lie === "scripted shares") this.liar.strategy = {};
+    tap.listen(this);
+  }
+
+  /** The replica of an honest writer that is up. */
+  get replica(): Replica | undefined {
+    const host = this.#world.hosts.find(({ url }) => url === this.#world.honest[0]);
+    return host && this.#tap.replica(host);
+  }
+
+  onSubmit(submission: Submission): boolean {
+    const isLiar = submission.host === this.liar?.host.name;
+    if (!this.#world.model.liars.has(submission.host)) this.submitted++;
+    if (!isAboutShares(submission)) return false;
+    if (isLiar) this.liar?.onOwnMessage(submission, this.delayMs / 5);
+    if (isLiar || !this.transcript.markSeen(submission.bytes)) return isLiar;
+    this.transcript.add(submission);
+    this.liar?.onHonestMessage();
+    if (this.delayMs === 0) return false;
+    this.#tap.later(this.delayMs, () => this.#tap.submit(submission, this.#world.writers));
+    return true;
+  }
+
+  onEvent(host: string, event: MirrorEvent): void {
+    if (event.type === "skipped") this.skipped.push(`${host}: ${String(event.cause?.error)}`);
+    const { writers } = this.#world.net.trust.network;
+    const liar = writers.find(({ name }) => name === this.liar?.host.name);
+    if (event.type === "convicted" && host !== liar?.name)
+      this.isLiarConvicted ||= event.conviction.culprit === liar?.nodeKey;
+    if (event.type !== "embargo") return;
+    this.#tap.later(0, () => {
+      const replica = this.#tap.replica(this.#world.host(host));
+      if (replica !== undefined) this.transcript.addSeals(replica);
+    });
+  }
+}

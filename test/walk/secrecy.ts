@@ -1,0 +1,157 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { bigEndian, concatBytes, defined, toHex } from "../../src/core/base/index.ts";
+import { epochOf, type Network } from "../../src/core/committee/index.ts";
+import {
+  elementOfKey,
+  readElement,
+  scalars,
+  sha512,
+  writeElement,
+  writeMultiple,
+} from "../../src/core/crypto/index.ts";
+import { openedUpdates } from "../../src/core/mirror/embargo-terms.ts";
+import { aboutDealing, isKind, type KeyMessage } from "../../src/core/mirror/joint-word.ts";
+import {
+  deriveShareKey,
+  type HolderKey,
+  joinDealt,
+  keyFrom,
+  openNumber,
+  type SealedShare,
+  shareAt,
+  showShare,
+} from "../../src/core/secret/index.ts";
+import type { SealRecord, Transcript } from "./transcript.ts";
+import type { World } from "./world.ts";
+
+/** What one faulty writer has: its block keys, and the ECDH secrets that honest writers published. */
+interface Knowledge {
+  readonly keys: readonly HolderKey[];
+  readonly secrets: readonly Uint8Array[];
+}
+
+function subtract(a: Uint8Array, b: Uint8Array): Uint8Array {
+  const [left, right] = [a, b].map(readElement);
+  return writeElement(defined(left, "a point").subtract(defined(right, "a point")));
+}
+
+/** The ECDH secret of each honest complaint or blame, and what it becomes if the liar had blinded the ephemeral key. */
+function publishedSecrets(transcript: Transcript, network: Network): readonly Uint8Array[] {
+  const secrets = transcript.keyMessages.flatMap(({ says, epoch, place }) => {
+    if (says.kind !== "blames" && says.kind !== "complains") return [];
+    const blockKey = epochOf(network, epoch)?.writers[place - 1]?.blockKey;
+    const shareKeys = transcript.keyMessages.flatMap((message) =>
+      isKind(message, "deals") ? (message.says.encryption?.recipients[place - 1] ?? []) : [],
+    );
+    const point = readElement(says.value);
+    const unblinded = [...new Set([blockKey ?? [], shareKeys].flat())].flatMap(
+      (key) => point?.subtract(defined(elementOfKey(key), "a key")) ?? [],
+    );
+    return [says.value, ...unblinded.map(writeElement)];
+  });
+  return [...new Map(secrets.map((secret) => [toHex(secret), secret])).values()];
+}
+
+/** The indexes of the shares in a dealing that the attacker can decrypt. */
+function knownShares(dealing: KeyMessage<"deals">, { keys, secrets }: Knowledge): number[] {
+  const { says } = dealing;
+  const about = aboutDealing(dealing, says.to);
+  return says.shares.flatMap(({ masked }, i) => {
+    const place = i + 1;
+    const commitment = toHex(writeElement(shareAt(says.coefficients, place)));
+    const decrypts = (secret: Uint8Array): boolean => {
+      const pad = scalars.from(sha512(secret, concatBytes([about, bigEndian(place, 2)])));
+      return toHex(writeMultiple(scalars.subtract(scalars.from(masked), pad))) === commitment;
+    };
+    const isOwn = (key: HolderKey): boolean =>
+      openNumber(says, { place, key, about }) !== undefined;
+    return secrets.some(decrypts) || keys.some(isOwn) ? [place] : [];
+  });
+}
+
+/** Decrypts the attacker's own share among ElGamal ciphertexts for these keys. */
+function ownShare(
+  shares: readonly SealedShare[],
+  recipients: readonly string[],
+  { keys }: Knowledge,
+): readonly [number, Uint8Array] | undefined {
+  for (const key of keys.flatMap((block) => [block, deriveShareKey(block, "embargo")])) {
+    const index = recipients.indexOf(key.publicKey);
+    const share = shares[index];
+    if (share !== undefined)
+      return [index + 1, showShare({ about: new Uint8Array(0), share }, key, randomBytes).value];
+  }
+  return undefined;
+}
+
+/** Guesses at the shares of other holders: each ciphertext, decrypted with each published secret. */
+function guesses(shares: readonly SealedShare[], { secrets }: Knowledge): [number, Uint8Array][] {
+  return shares.flatMap(({ masked }, i) =>
+    secrets.map((secret): [number, Uint8Array] => [i + 1, subtract(masked, secret)]),
+  );
+}
+
+/** Guesses at the shares of honest holders from their resharings, each of which two shares determine. */
+function resharedGuesses(
+  { about, epoch }: SealRecord,
+  { transcript, network }: { readonly transcript: Transcript; readonly network: Network },
+  knowledge: Knowledge,
+): [number, Uint8Array][] {
+  return transcript.shareMessages.flatMap(({ says, number, keys, ...message }) => {
+    if (says.kind !== "dealt" || message.about !== about || message.epoch !== epoch) return [];
+    const blockKeys = epochOf(network, says.epoch)?.writers.map(({ blockKey }) => blockKey);
+    const own = ownShare(says.shares, keys?.recipients ?? blockKeys ?? [], knowledge);
+    if (own === undefined) return [];
+    const others = guesses(says.shares, knowledge).filter(([index]) => index !== own[0]);
+    return others.map((guess): [number, Uint8Array] => {
+      const points = [own, guess].map(([index, p]) => [index, [{ mask: p, masked: p }]] as const);
+      return [number, defined(joinDealt(new Map(points))[0], "an interpolation").masked];
+    });
+  });
+}
+
+/** Whether the attacker's own share and one of its guesses open an embargo. */
+function opens(
+  record: SealRecord,
+  context: Parameters<typeof resharedGuesses>[1],
+  knowledge: Knowledge,
+): boolean {
+  const { shares, recipients, holders, body } = record.seal;
+  const own = ownShare(shares, recipients ?? holders.keys, knowledge);
+  if (own === undefined) return false;
+  const all = [...guesses(shares, knowledge), ...resharedGuesses(record, context, knowledge)];
+  const candidates = [[own], ...all.filter(([i]) => i !== own[0]).map((guess) => [own, guess])];
+  return candidates.some((points) => openedUpdates(keyFrom(new Map(points)), body).ok);
+}
+
+/** Dealing → the number of published secrets that were tried against it. */
+const triedSecrets = new WeakMap<object, number>();
+
+/**
+ * Attacks all secrets as one faulty writer would. It may have one share of each honest dealing: one more is a leak, even
+ * if the threshold is higher. It may open no embargo whose time has not come.
+ */
+export async function assertSecrecy(world: World): Promise<void> {
+  if (world.observer === undefined) return;
+  const { transcript, liar } = world.observer;
+  const closed = [...transcript.seals.values()].filter(({ id }) => !world.model.lifted.has(id));
+  for (const { says, about } of transcript.shareMessages)
+    assert.ok(
+      says.kind !== "shown" || !closed.some((record) => record.about === about),
+      "no honest writer reveals a share of a closed embargo",
+    );
+  if (liar === undefined) return;
+  await liar.copyKeys();
+  const context = { transcript, network: await world.newestNetwork() };
+  const secrets = publishedSecrets(transcript, context.network);
+  const knowledge = { keys: [...liar.blockKeys.values()], secrets };
+  for (const record of closed)
+    assert.ok(!opens(record, context, knowledge), "one writer cannot open a closed embargo");
+  for (const dealing of transcript.keyMessages.filter((message) => isKind(message, "deals"))) {
+    if (triedSecrets.get(dealing) === secrets.length) continue;
+    triedSecrets.set(dealing, secrets.length);
+    const known = knownShares(dealing, knowledge);
+    assert.ok(known.length <= 1, `one writer knows shares ${known} of key ${dealing.key}`);
+  }
+}
