@@ -19,6 +19,7 @@ import { benchSigning } from "./signing.ts";
 import { benchStart, benchTrees } from "./state.ts";
 import { benchTail } from "./tail.ts";
 import { benchUplink } from "./uplink.ts";
+import { benchWriteCheck } from "./write-check.ts";
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -105,8 +106,9 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
   signing: () => (isSmall ? benchSigning([4], 1) : benchSigning([4, 13], 5)),
   protocols: () =>
     benchProtocols(
-      isSmall ? { rounds: 1, requests: 1, files: 5 } : { rounds: 15, requests: 25, files: 2000 },
+      isSmall ? { rounds: 1, requests: 1, files: 5 } : { rounds: 15, requests: 25, files: 1000 },
     ),
+  "write-check": async () => benchWriteCheck(isSmall ? 1 : 15),
   soak: () => benchSoak(Number(values.minutes)),
 };
 const usual = [

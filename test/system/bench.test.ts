@@ -30,6 +30,7 @@ const slow = [
   "arrivals",
   "signing",
   "protocols",
+  "write-check",
 ];
 const names = isLong ? [...quick, ...slow] : quick;
 
