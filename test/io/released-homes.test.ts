@@ -31,7 +31,8 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false } of 
 
     /** Waits for the release whose embargo ended while the hosts were stopped. */
     async function releaseAppears(): Promise<void> {
-      const isOut = async (): Promise<boolean> => (await run("cat", "later/secret.txt", ...state())).stdout === "not yet\n";
+      const isOut = async (): Promise<boolean> =>
+        (await run("cat", "later/secret.txt", ...state())).stdout === "not yet\n";
       await until(isOut, 30_000, "the release appears");
       const kept = await fetch(`${writer.http}/@${expected.height}/later/secret.txt`);
       assert.equal(kept.status, 404);
