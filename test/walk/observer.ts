@@ -1,8 +1,16 @@
 import type { MirrorEvent } from "../../src/core/mirror/index.ts";
+import type { ObservedWorld } from "./observed-world.ts";
 import { ShareLiar } from "./share-liar.ts";
 import type { Replica, Submission, Tap, TapListener } from "./tap.ts";
 import { isAboutShares, Transcript } from "./transcript.ts";
-import { isShareLie, type Setting, type World } from "./world.ts";
+
+interface ObserverOptions {
+  readonly seed: number;
+  readonly lie: ShareLie | undefined;
+}
+
+/** A writer that lies about shares does so at random, or only where a step scripts it. */
+export type ShareLie = "shares" | "scripted shares";
 
 /** Watches all hosts from the inside, and hands the messages of a writer that lies about shares to its liar. */
 export class Observer implements TapListener {
@@ -16,15 +24,15 @@ export class Observer implements TapListener {
   submitted = 0;
   /** Delay of honest messages about shares, milliseconds. It lets the liar see them, and be ordered first. */
   delayMs = 0;
-  readonly #world: World;
+  readonly #world: ObservedWorld;
   readonly #tap: Tap;
 
-  constructor(world: World, tap: Tap, { seed, lie }: Setting) {
+  constructor(world: ObservedWorld, tap: Tap, { seed, lie }: ObserverOptions) {
     this.#world = world;
     this.#tap = tap;
     const [name = ""] = world.model.liars;
     const options = { name, seed, tap, transcript: this.transcript };
-    this.liar = isShareLie(lie) ? new ShareLiar(world, options) : undefined;
+    this.liar = lie && new ShareLiar(world, options);
     if (this.liar !== undefined && lie === "scripted shares") this.liar.strategy = {};
     tap.listen(this);
   }

@@ -23,11 +23,11 @@ import { isWordSigned, type SignedWord, signWord } from "../../src/core/mirror/s
 import { dealNumber, dealPedPop } from "../../src/core/secret/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../src/io/files/index.ts";
 import { learnSecret } from "../support/joint-lies.ts";
+import type { ObservedHost, ObservedWorld } from "./observed-world.ts";
 import { postMessage } from "./post-message.ts";
 import { embargoLies, privateKeyLies, publicKeyLies, type Strategy } from "./share-lies.ts";
 import type { Submission, Tap } from "./tap.ts";
 import type { Transcript } from "./transcript.ts";
-import type { WalkHost, World } from "./world.ts";
 
 type Dealing = Extract<JointSaying, { kind: "deals" }>;
 
@@ -48,17 +48,17 @@ interface LiarOptions {
 export class ShareLiar {
   /** All block keys that its host ever had. */
   readonly blockKeys: Map<PublicKey, LoadedKey> = new Map();
-  readonly host: WalkHost;
+  readonly host: ObservedHost;
   /** What it does at present; `undefined` for lies that it draws anew in each step. */
   strategy: Strategy | undefined;
-  readonly #world: World;
+  readonly #world: ObservedWorld;
   readonly #tap: Tap;
   readonly #transcript: Transcript;
   #random: Prng;
   #drawn: Strategy = {};
   #nodeKey: LoadedKey | undefined;
 
-  constructor(world: World, { name, seed, tap, transcript }: LiarOptions) {
+  constructor(world: ObservedWorld, { name, seed, tap, transcript }: LiarOptions) {
     this.#world = world;
     this.host = world.host(name);
     this.#tap = tap;

@@ -164,7 +164,8 @@ export function take(
 ): Promise<WalkFailure | undefined> {
   return ground.play(setting.seed, async () => {
     const world = await World.start(setting, ground);
-    world.observer = ground.tap && new Observer(world, ground.tap, setting);
+    const lie = isShareLie(setting.lie) ? setting.lie : undefined;
+    world.observer = ground.tap && new Observer(world, ground.tap, { seed: setting.seed, lie });
     try {
       for (const [at, step] of steps.entries()) {
         const why = await takeStep(world, step);

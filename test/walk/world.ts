@@ -12,7 +12,7 @@ import { createKeyFile, loadKeyFile } from "../../src/io/files/index.ts";
 import type { HostFault, TestHost } from "../../testing/network/index.ts";
 import { MemoryBucket } from "../support/memory-bucket.ts";
 import type { Ran } from "../support/net.ts";
-import type { Observer } from "./observer.ts";
+import type { Observer, ShareLie } from "./observer.ts";
 import type { Tap } from "./tap.ts";
 
 /** A release that has not appeared yet. */
@@ -22,9 +22,6 @@ export interface Release {
   /** Whether a signing rule covers its file `small`, and whether the rule's form can sign that. */
   rule?: "signable" | "unsignable" | undefined;
 }
-
-/** A writer that lies about shares does so at random, or only where a step scripts it. */
-type ShareLie = "shares" | "scripted shares";
 
 export const isShareLie = (lie: Setting["lie"]): lie is ShareLie =>
   lie === "shares" || lie === "scripted shares";
