@@ -82,7 +82,18 @@ function exposureOf<Row extends Pick<KeyRow, "exposure">>(
     hosts === 0 ? [] : [`${hosts} of ${reports.rows.length} hosts ${cause}`],
   );
   const why = `cannot rule out that a complaint exposed ${what}: ${limits.join("; ") || "too few hosts respond"}`;
-  return [{ kind: "uncertain", why, next: `to be safe, ${next}` }];
+  // The cure cannot be undone, so it is no advice for a doubt that an upgrade or a finished scan ends.
+  const hasLastingDoubt = count("exposed") + count("history-dropped") > 0;
+  const steps = [
+    ...(count(undefined) > 0
+      ? ["upgrade the hosts that run an earlier release, and check again"]
+      : []),
+    ...(count("scanning") > 0 ? ["check again later"] : []),
+  ];
+  const advice = [steps.join("; "), hasLastingDoubt ? `to be safe, ${next}` : ""];
+  return [
+    { kind: "uncertain", why, next: advice.filter(Boolean).join("; or, ") || "check again later" },
+  ];
 }
 
 function unfinished(reports: Reports<KeyRow>, network: Network): readonly Unnamed[] {

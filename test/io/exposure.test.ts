@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { ExposureScan } from "../../src/app/accountability/index.ts";
 import { isKeyLost } from "../../src/app/committee/index.ts";
-import { keyFindings } from "../../src/cli/secret-findings.ts";
+import { type Finding, keyFindings } from "../../src/cli/secret-findings.ts";
 import { encodeEvidence } from "../../src/core/accountability/index.ts";
 import { Author, type Digest } from "../../src/core/base/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
@@ -153,8 +153,11 @@ test("a key is lost only after a refounding that keeps too few of its holders", 
   assert.equal(isKeyLost(keeping(2, refounded), { ...custody, epoch: 1 }), false);
 });
 
-/** The kinds of findings about one key, if each of four hosts reports these fields. */
-async function kindsFor(fields: readonly object[], network = first): Promise<readonly string[]> {
+/** The findings about one key, if each of four hosts reports these fields. */
+async function findingsFor(
+  fields: readonly object[],
+  network = first,
+): Promise<readonly Finding[]> {
   const row = { name: "k", publicKey: signer("k").publicKey, epoch: 0, exposure: "none" };
   const servers = fields.map((own) =>
     // Each host lists the key twice, and must count once.
@@ -167,13 +170,17 @@ async function kindsFor(fields: readonly object[], network = first): Promise<rea
     const urls = servers.map(
       (server) => `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
     );
-    return (await keyFindings({ network, servers: urls })).map(({ kind }) => kind);
+    return await keyFindings({ network, servers: urls });
   } finally {
     for (const server of servers) {
       server.closeAllConnections();
       server.close();
     }
   }
+}
+
+async function kindsFor(fields: readonly object[], network = first): Promise<readonly string[]> {
+  return (await findingsFor(fields, network)).map(({ kind }) => kind);
 }
 
 const allBut = (most: object, last: object): readonly object[] => [most, most, most, last];
@@ -184,6 +191,16 @@ test("one host neither raises nor hides an exposure", async () => {
   assert.deepEqual(await kindsFor(allBut(exposed, {})), ["exposed"]);
   assert.deepEqual(await kindsFor(allBut({ exposure: "history-dropped" }, {})), ["uncertain"]);
   assert.deepEqual(await kindsFor(allBut({ exposure: undefined }, exposed)), ["uncertain"]);
+});
+
+test("only dropped history or a complaint leads to the advice to replace a key", async () => {
+  const adviceFor = async (exposure: string | undefined, last = {}): Promise<string> =>
+    (await findingsFor(allBut({ exposure }, last)))[0]?.next ?? "";
+  assert.match(await adviceFor(undefined), /^upgrade the hosts .* and check again$/);
+  assert.equal(await adviceFor("scanning"), "check again later");
+  assert.match(await adviceFor("history-dropped"), /^to be safe, replace it/);
+  const complaint = { exposure: "exposed" };
+  assert.match(await adviceFor(undefined, complaint), /^upgrade .*; or, to be safe, replace it/);
 });
 
 test("a key that the writers have not received, or do not finish, is reported", async () => {
