@@ -32,6 +32,7 @@ import { type Found, keyNamed, keysOf, rowsOf } from "./joint-keys.ts";
 import { listKeys } from "./key-list.ts";
 import { filesOf, isSame, patternText, ruleOf, type Terms } from "./key-rules.ts";
 import { showKey } from "./key-show.ts";
+import { type KeyRequest, refuseRepeat, waitingText } from "./new-key.ts";
 import { note, say, sayJson } from "./output.ts";
 import { readOwnedKey } from "./owned-key.ts";
 import { natural } from "./reading.ts";
@@ -105,8 +106,9 @@ const formOption = (what: string): Option =>
 /** Time to wait until the writers have made a key, until it says for whom, and between two looks, milliseconds. */
 const [patienceMs, silentMs, pauseMs] = [720_000, 5000, 300];
 
-/** Refuses names that no new key can have. `--allow-absent` also applies to a key that is not finished yet. */
-async function checkNewName(name: string, options: NewKeyOptions): Promise<void> {
+/** Refuses names that no new key can have. `create --allow-absent` also applies to a key that is not finished yet. */
+async function checkNewName(request: KeyRequest, options: CommonOptions): Promise<void> {
+  const { name } = request;
   if (!isPlainTreeName(name))
     throw new ConfigError(
       "USAGE",
@@ -114,12 +116,12 @@ async function checkNewName(name: string, options: NewKeyOptions): Promise<void>
     );
   const trust = await newestTrust(options);
   const known = (await rowsOf(options, trust)).find((row) => row.name === name);
-  if (known !== undefined && (known.publicKey !== undefined || options.allowAbsent !== true))
-    throw new ConfigError("USAGE", `there is a key ${name} already; see: smalti key ls`);
+  if (known !== undefined) refuseRepeat(request, known.publicKey !== undefined);
 }
 
 async function create(name: string, options: NewKeyOptions): Promise<void> {
-  await checkNewName(name, options);
+  const request = { name, command: "create", allowsAbsent: options.allowAbsent === true } as const;
+  await checkNewName(request, options);
   // Others must sign it first. They can do so much later.
   if (
     await isDecided(
@@ -127,7 +129,7 @@ async function create(name: string, options: NewKeyOptions): Promise<void> {
       { ...options, output: "table" },
     )
   )
-    await made(name, options);
+    await made(request, options);
 }
 
 /** Gives the writers a key that somebody has. */
@@ -138,7 +140,8 @@ async function bring(name: string, file: string, options: NewKeyOptions): Promis
       "USAGE",
       `nix finds this key by its name: smalti key import ${owned.name} ${file}`,
     );
-  await checkNewName(name, options);
+  const request = { name, command: "import", allowsAbsent: options.allowAbsent === true } as const;
+  await checkNewName(request, options);
   const trust = await newestTrust(options);
   const policy = await certifiedPolicy(trust, serversOf(options, trust));
   const other = policy?.publishers.find((one) => one.key === toHex(owned.publicKey));
@@ -154,21 +157,23 @@ async function bring(name: string, file: string, options: NewKeyOptions): Promis
   const how = { ...options, output: "table" } as const;
   if (!(await isDecided({ kind: "joint-key", name, brought, ...absentIn(options) }, how)))
     return note(`keep ${file} until smalti key ls says that the writers have the key`);
-  const publicKey = await made(name, options);
+  const publicKey = await made(request, options);
   if (publicKey !== toHex(owned.publicKey))
     throw new CodedError("KEY_MALFORMED", `${file} holds another public key than its secret gives`);
   note(`now destroy ${file} and all copies: whoever has one signs without the writers`);
 }
 
 /** Waits until the writers have a key, and tells which one. */
-async function made(name: string, options: DeciderOptions): Promise<PublicKey> {
+async function made(request: KeyRequest, options: DeciderOptions): Promise<PublicKey> {
+  const { name } = request;
   const trust = await newestTrust(options);
   const startedMs = performance.now();
   let missing: readonly string[] = [];
   for (let ms = 0; ms < patienceMs; ms = performance.now() - startedMs) {
     const found = (await keysOf(options, trust)).find((one) => one.name === name);
     if (found === undefined) {
-      if (ms > silentMs && missing.length === 0) missing = await sayMissing(name, options, trust);
+      if (ms > silentMs && missing.length === 0)
+        missing = await sayMissing(request, options, trust);
       await sleep(pauseMs);
       continue;
     }
@@ -188,15 +193,13 @@ async function made(name: string, options: DeciderOptions): Promise<PublicKey> {
 
 /** Says whose word about its share is missing. */
 async function sayMissing(
-  name: string,
+  request: KeyRequest,
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<readonly string[]> {
-  const { waitsFor = [] } = (await rowsOf(options, trust)).find((row) => row.name === name) ?? {};
-  if (waitsFor.length > 0)
-    note(
-      `waiting for ${waitsFor.join(", ")} to confirm their shares: start or replace them, or run this command again with --allow-absent. The writers go on if you end it`,
-    );
+  const { waitsFor = [] } =
+    (await rowsOf(options, trust)).find((row) => row.name === request.name) ?? {};
+  if (waitsFor.length > 0) note(waitingText(request, waitsFor));
   return waitsFor;
 }
 
