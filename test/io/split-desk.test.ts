@@ -50,7 +50,8 @@ test("a consent is stored before the writer hears of it", async (t) => {
 test("a consent that the writer does not take is not acknowledged", async (t) => {
   const dropped = await joinPlan(t, { writerDoes: "drop" });
   assert.deepEqual(dropped.slice(-2), ["OUTDATED_PLAN", "not stored"]);
-  assert.equal((await joinPlan(t, { writerDoes: "stop" })).at(-2), "STOPPED");
+  const stopped = await joinPlan(t, { writerDoes: "stop" });
+  assert.deepEqual(stopped.slice(-2), ["STOPPED", "not stored"]);
 });
 
 test("no operator consents to a plan whose checkpoint is dated in the future", async (t) => {

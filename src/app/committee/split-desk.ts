@@ -174,9 +174,10 @@ export class SplitDesk {
     await saveConsents(this.#parts, [...consented().filter((other) => other.id !== id), plan]);
     writer.push({ type: "split-plan", wire });
     const taken = await writer.pushDurably({ type: "split-join", plan: id });
-    if (!taken.ok) return taken;
-    if (consented().some((other) => other.id === id)) return ok({ id });
+    if (consented().some((other) => other.id === id)) return taken.ok ? ok({ id }) : taken;
+    // The writer has not taken the consent, so a restart must not give it either.
     await saveConsents(this.#parts, consented());
+    if (!taken.ok) return taken;
     return writer.plans.some((view) => view.plan.id === id)
       ? fail("OUTDATED_PLAN", outdatedPlan)
       : fail(
