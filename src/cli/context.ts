@@ -20,7 +20,12 @@ import { ConfigError } from "../app/genesis/index.ts";
 import { keepLoginOf } from "../app/http/index.ts";
 import { Ed25519Verifier } from "../core/crypto/index.ts";
 import { isTreeName } from "../core/mirror/index.ts";
-import { type KeyRole, type LoadedKey, loadKeyFile } from "../io/files/index.ts";
+import {
+  describeSecretPath,
+  type KeyRole,
+  type LoadedKey,
+  loadKeyFile,
+} from "../io/files/index.ts";
 import { type Format, note } from "./output.ts";
 
 /** Options shared by several verbs. */
@@ -140,13 +145,16 @@ function firstExisting(candidates: readonly (string | undefined)[]): string | un
 export function genesisPath(options: CommonOptions): string {
   const home = homeDirectory(options);
   const candidates = [join(home, "config", "genesis.json"), join(home, "genesis.json")];
-  return (
-    options.genesis ??
-    process.env["SMALTI_GENESIS"] ??
-    firstExisting(candidates) ??
-    candidates[0] ??
-    ""
-  );
+  const given = options.genesis ?? process.env["SMALTI_GENESIS"];
+  refuseSecretAsGenesis(given);
+  return given ?? firstExisting(candidates) ?? candidates[0] ?? "";
+}
+
+/** Throws GENESIS_MISSING for a value that names no file and looks like a secret, before another error repeats it. */
+export function refuseSecretAsGenesis(path: string | undefined): void {
+  if (path === undefined || existsSync(path)) return;
+  const shown = describeSecretPath(path);
+  if (shown !== path) throw new ConfigError("GENESIS_MISSING", `no genesis at ${shown}`);
 }
 
 /** Loads the genesis and the epochs since then that this client knows. Everything is verified against them. */

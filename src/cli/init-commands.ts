@@ -17,7 +17,13 @@ import { limits } from "../core/base/index.ts";
 import { signJoinRequest } from "../core/committee/index.ts";
 import { loadKeyFile, readSaved, replaceFile } from "../io/files/index.ts";
 import { type Labelled, labelFlag } from "./change.ts";
-import { type CommonOptions, homeDirectory, withHome, withOutput } from "./context.ts";
+import {
+  type CommonOptions,
+  homeDirectory,
+  refuseSecretAsGenesis,
+  withHome,
+  withOutput,
+} from "./context.ts";
 import { genesisCommand } from "./genesis-commands.ts";
 import { note, say, sayJson } from "./output.ts";
 import { warnIfWeak } from "./weak-committee.ts";
@@ -147,6 +153,7 @@ async function genesisFrom(url: string): Promise<string> {
 }
 
 async function init(options: InitFlags): Promise<void> {
+  refuseSecretAsGenesis(options.genesis);
   if (options.join !== undefined) return initJoining(options, options.join);
   const { role, moniker, listen, net } = options;
   if (role !== "writer" && role !== "reader")

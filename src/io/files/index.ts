@@ -19,3 +19,4 @@ export {
   readSecretBytes,
 } from "./key-files.ts";
 export { readLines, readSaved } from "./saved-text.ts";
+export { describeSecretPath } from "./secret-path.ts";
