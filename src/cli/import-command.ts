@@ -25,6 +25,7 @@ import {
 } from "./context.ts";
 import { Omissions } from "./omissions.ts";
 import { bytesText, note } from "./output.ts";
+import { allowPrivateKeysOption } from "./private-keys-flag.ts";
 import { progressBar } from "./progress.ts";
 import { maxDeleteOption, type PublishFlags, publish } from "./publish-commands.ts";
 
@@ -74,6 +75,7 @@ export function importCommand(program: Command): void {
     .option("--keep", "keep files in the tree that the source no longer has")
     .addOption(maxDeleteOption())
     .option("--no-strict", "leave out paths that a tree cannot hold, instead of failing")
+    .addOption(allowPrivateKeysOption())
     .option("--dry-run", "show what would change")
     .option("--receipt <file>", "save the receipt to this file")
     .option("--also <url...>", "URLs in private networks that the source may redirect or link to")

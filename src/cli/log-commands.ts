@@ -6,11 +6,13 @@ import { assert, type CodedError } from "../core/base/index.ts";
 import { loadKeyFile, newKey } from "../io/files/index.ts";
 import { type CommonOptions, serversOf, trustOf, withOutput, withTrust } from "./context.ts";
 import { note, say, sayEvent, sayJson } from "./output.ts";
+import { allowPrivateKeysOption, type PrivateKeysFlag } from "./private-keys-flag.ts";
 
 /** Lines appended in one batch. */
 const batchLines = 1000;
 
-type AppendOptions = CommonOptions & { readonly key?: string; readonly sequence?: number };
+type AppendOptions = CommonOptions &
+  PrivateKeysFlag & { readonly key?: string; readonly sequence?: number };
 
 function sayPlace(
   placed: { readonly index: number; readonly count: number },
@@ -65,6 +67,7 @@ export function logCommands(program: Command): void {
       "sequence number of the first batch, to repeat a call that failed (default: an unused one)",
       indexFlag,
     )
+    .addOption(allowPrivateKeysOption())
     .action(appendMessages);
   withOutput(
     withTrust(
@@ -85,7 +88,7 @@ export function logCommands(program: Command): void {
 
 async function appendMessages(messages: readonly string[], options: AppendOptions): Promise<void> {
   const trust = await trustOf(options);
-  const { key, sequence } = options;
+  const { key, sequence, allowPrivateKeys } = options;
   const { signer } = key === undefined ? newKey() : await loadKeyFile(key, "publisher");
   const writers = serversOf(options, trust);
   const { group } = trust.network;
@@ -94,7 +97,7 @@ async function appendMessages(messages: readonly string[], options: AppendOption
   let appended = 0;
   const append = async (batch: readonly Uint8Array[]): Promise<void> => {
     // A key file on standard input arrives as one message for each line.
-    refuseSecret(Buffer.concat(batch), "the input");
+    refuseSecret(Buffer.concat(batch), "the input", { allowPrivateKeys, signer });
     for (const placed of await appender.append(batch)) {
       appended += placed.count;
       sayPlace(placed, options);

@@ -43,6 +43,7 @@ import {
 } from "./context.ts";
 import { Omissions } from "./omissions.ts";
 import { note } from "./output.ts";
+import { allowPrivateKeysOption, type PrivateKeysFlag } from "./private-keys-flag.ts";
 import { progressBar } from "./progress.ts";
 import {
   nothingToDo,
@@ -64,7 +65,7 @@ export function publishCommands(program: Command): void {
   publisherCommands(program);
 }
 
-export interface PublishFlags extends CommonOptions {
+export interface PublishFlags extends CommonOptions, PrivateKeysFlag {
   readonly dryRun?: boolean;
   readonly delete?: boolean;
   readonly checksum?: boolean;
@@ -93,6 +94,7 @@ export function publishCommand(program: Command): void {
       "--strict",
       "fail if the directory has paths that a tree cannot hold, instead of leaving them out",
     )
+    .addOption(allowPrivateKeysOption())
     .option("--checksum", "read every file, even those that look unchanged since the last run")
     .option("--receipt <file>", "save the receipt to this file")
     .option(
@@ -175,7 +177,8 @@ export async function publish(
   const upload = new UploadView();
   const [startedAt, untilMs] = [performance.now(), options.embargo];
   const writers = serversOf(options, trust);
-  const how = { trust, writers, signer, plan, local, ...upload.listeners };
+  const { allowPrivateKeys = false } = options;
+  const how = { trust, writers, signer, plan, local, allowPrivateKeys, ...upload.listeners };
   if (untilMs !== undefined) {
     // It loads the writers' signing code, which other updates do not need.
     await (await import("./signing-obstacles.ts")).warnIfUnsignable(how);
@@ -206,7 +209,7 @@ async function dryRun(
   { plan, omissions, local }: Pick<LocalRead, "local" | "omissions"> & { readonly plan: Plan },
   options: PublishFlags,
 ): Promise<void> {
-  await refuseSecretFiles(plan.changes, local);
+  await refuseSecretFiles(plan.changes, local, options);
   showPlan({ plan, omissions }, options);
 }
 

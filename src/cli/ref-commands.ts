@@ -35,8 +35,9 @@ import {
   withTrust,
 } from "./context.ts";
 import { say, sayEvent, sayJson, sayTable } from "./output.ts";
+import { allowPrivateKeysOption, type PrivateKeysFlag } from "./private-keys-flag.ts";
 
-interface SetOptions extends CommonOptions {
+interface SetOptions extends CommonOptions, PrivateKeysFlag {
   readonly receipt?: string;
 }
 
@@ -52,7 +53,8 @@ export function refCommands(program: Command): void {
   writing(
     ref
       .command("set <name> <value>")
-      .description("set a name to a value (- for standard input); needs the right ref:NAME"),
+      .description("set a name to a value (- for standard input); needs the right ref:NAME")
+      .addOption(allowPrivateKeysOption()),
   ).action(async (name: string, text: string, options: SetOptions) => {
     const value = text === "-" ? await buffer(process.stdin) : utf8(text);
     if (value.length > limits.registerValueBytesMax)
@@ -60,7 +62,8 @@ export function refCommands(program: Command): void {
         "USAGE",
         `a value has at most ${limits.registerValueBytesMax} bytes; publish a file instead, and set the name to its digest`,
       );
-    refuseSecret(value, "the value");
+    const { signer } = await keyOf(options, "publisher");
+    refuseSecret(value, "the value", { allowPrivateKeys: options.allowPrivateKeys, signer });
     return write(name, Uint8Array.from(value), options);
   });
   writing(ref.command("rm <name>").description("remove a name")).action(

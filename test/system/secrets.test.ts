@@ -4,8 +4,11 @@ import { link, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { refuseSecret } from "../../src/app/client/index.ts";
+import { saveShare } from "../../src/app/committee/saved-shares.ts";
+import { loadGenesis } from "../../src/app/config/index.ts";
 import { redactSecrets } from "../../src/cli/redact.ts";
-import { loadKeyFile, readForeignSecret } from "../../src/io/files/index.ts";
+import { scalars } from "../../src/core/crypto/index.ts";
+import { createKeyFile, loadKeyFile, readForeignSecret } from "../../src/io/files/index.ts";
 import { type Net, startNet } from "../support/net.ts";
 
 describe("private keys stay private", () => {
@@ -60,10 +63,52 @@ describe("private keys stay private", () => {
       Buffer.from(`\ufeff${key}`, "utf16le"),
       Buffer.from(`KEY=${JSON.stringify(key)}\n`),
       await readFile(`${keyFile}.share-1`),
-      Buffer.from('{"accessKeyId": "a", "secretAccessKey": "b"}'),
+      Buffer.from(key, "utf16le"),
+      Buffer.from(key, "utf16le").swap16(),
     ])
       assert.throws(() => refuseSecret(secret, "it"), { code: "KEY_UNSAFE" });
     refuseSecret(Buffer.from(key.replace(seed, "ab".repeat(32))), "it");
+  });
+
+  test("a writer's saved share is a secret", async () => {
+    const { group } = await loadGenesis(join(net.directory, "genesis.json"));
+    await saveShare(net.directory, group, {
+      group,
+      epoch: 0,
+      place: 1,
+      share: scalars.from(randomBytes(32)),
+    });
+    const share = await readFile(join(net.directory, `${group}.share`), "utf8");
+    for (const bytes of [Buffer.from(share), Buffer.from(share, "utf16le")])
+      assert.throws(() => refuseSecret(bytes, "it"), /a share of a private key/);
+  });
+
+  test("credentials of a bucket are refused only in s3.json", async () => {
+    const directory = await site("with-credentials");
+    const example = { accessKeyId: "YOUR_ACCESS_KEY_ID", secretAccessKey: "YOUR_SECRET" };
+    await writeFile(join(directory, "config.example.json"), JSON.stringify(example));
+    await net.must("publish", directory, "docs", "--dry-run");
+    await mkdir(join(directory, "keys"));
+    await writeFile(join(directory, "keys/s3.json"), JSON.stringify({ ...example, region: "r" }));
+    const { stderr } = await net.run("publish", directory, "docs", "--dry-run");
+    assert.match(stderr, /s3.json" contains the credentials.*--allow-private-keys.*KEY_UNSAFE/);
+  });
+
+  test("--allow-private-keys sends every key but the one that signs", async () => {
+    const directory = await site("with-fixture");
+    const fixture = join(directory, "fixture.json");
+    await createKeyFile(fixture, "publisher");
+    const commands = (text: string): readonly string[][] => [
+      ["publish", directory, "fixtures"],
+      ["import", "dir", directory, "imported"],
+      ["ref", "set", "fixture", text],
+      ["log", "append", text],
+    ];
+    const flags = ["--allow-private-keys", "--key", keyFile];
+    for (const args of commands(await readFile(fixture, "utf8"))) await net.must(...args, ...flags);
+    await writeFile(fixture, key);
+    for (const args of commands(key))
+      assert.match((await net.run(...args, ...flags)).stderr, /signs the update.*KEY_UNSAFE/);
   });
 
   test("no error repeats a secret that was given instead of a file", async () => {
@@ -71,6 +116,9 @@ describe("private keys stay private", () => {
       ["log", "append", "x", "--key", key],
       ["log", "append", "x", `--kye=${key}`],
       ["ls", "--genesis", key],
+      ["ls", "--genesis", seed],
+      ["ls", "--genesis", seed.repeat(5)],
+      ["init", "--join", net.host("w0").http, "--genesis", seed],
       ["key", "import", "name", seed],
       ["keys", "join", seed, "--out", join(net.directory, "joined")],
     ]) {

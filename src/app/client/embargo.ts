@@ -54,6 +54,8 @@ interface Sealing {
   readonly untilMs: number;
   /** An empty directory with room for a sealed copy of the changed files. The caller removes it. */
   readonly directory: string;
+  /** As for {@link publishChanges}. */
+  readonly allowPrivateKeys?: boolean;
   readonly onProgress?: (progress: PublishProgress) => void;
 }
 
@@ -169,7 +171,7 @@ export interface Embargoed extends Published {
  */
 export async function publishEmbargoed(of: Sealing): Promise<Embargoed> {
   const { trust, plan, untilMs, signer } = of;
-  await refuseSecretFiles(plan.changes, of.local);
+  await refuseSecretFiles(plan.changes, of.local, of);
   const sealedTree = sealedTreeName(plan.tree, randomBytes(4).toString("hex"));
   const { release, removal, all, read } = contentsOf(of, sealedTree);
   const embargo = newEmbargo(randomBytes);

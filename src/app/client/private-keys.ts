@@ -1,6 +1,8 @@
 import { createPrivateKey, createPublicKey } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { posix } from "node:path";
 import { setImmediate } from "node:timers/promises";
+import { isDigest } from "../../core/base/index.ts";
 import { LocalTreeError } from "./local-error.ts";
 import type { LocalLeaf } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
@@ -15,36 +17,45 @@ const pkcs8Prefix = "302e020100300506032b657004220420";
 
 const seedField = /seed\\?"\s*:\s*\\?"([0-9a-f]{64})/g;
 
-/**
- * Names the secret of smalti that some bytes contain; `undefined` if they contain none. A key is recognised by its
- * content: a seed together with the public key that belongs to it. Examples with invented values are no keys.
- */
-function secretIn(bytes: Uint8Array): string | undefined {
+/** Every secret contains one of these. The little-endian form also matches big-endian text, one byte later. */
+const markers = ["seed", '"secret', '"share'].flatMap((marker) => [
+  Buffer.from(marker),
+  Buffer.from(marker, "utf16le"),
+]);
+
+/** Which secrets may become public. */
+interface SecretPolicy {
+  /** Whether to send secrets that are meant to be public, such as test fixtures. Default: false. */
+  readonly allowPrivateKeys?: boolean | undefined;
+  /** The key that signs what is sent. Its private key is always refused. */
+  readonly signer?: { readonly publicKey: string } | undefined;
+}
+
+/** Returns bytes in UTF-8 or UTF-16 as a text whose ASCII is intact; an empty one if they cannot contain a secret. */
+function searchableText(bytes: Uint8Array): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  const isUtf16 = ["fffe", "feff"].includes(buffer.toString("hex", 0, 2));
-  if (!isUtf16 && !buffer.includes("seed") && !buffer.includes('"secret')) return undefined;
-  const text = buffer.toString("latin1").replaceAll("\0", "");
-  const seeds = [...text.matchAll(seedField)].slice(0, seedsMax);
-  if (seeds.some(([, seed = ""]) => text.includes(publicKeyOf(seed)))) return "a private key";
-  const fields = fieldsOf(text);
-  if (hasFields(fields, ["secret", "needs", "number", "bytes"])) return "a share of a private key";
-  const isOnlyCredentials = fields.every((name) => credentialFields.includes(name));
-  return isOnlyCredentials && hasFields(fields, ["accessKeyId", "secretAccessKey"])
+  if (!markers.some((marker) => buffer.includes(marker))) return "";
+  return buffer.toString("latin1").replaceAll("\0", "");
+}
+
+/** Names the share or the credentials that a text consists of; `undefined` for other texts. */
+function secretDocumentIn(text: string, path: string): string | undefined {
+  const json = objectOf(text);
+  const has = (...fields: readonly string[]): boolean => fields.every((name) => name in json);
+  const isSavedShare = has("version", "group", "epoch", "index") && isDigest(json["share"]);
+  if (isSavedShare || has("secret", "needs", "number", "bytes")) return "a share of a private key";
+  // Only the name tells real credentials from the examples in documentation.
+  return posix.basename(path) === "s3.json" && has("accessKeyId", "secretAccessKey")
     ? "the credentials of a bucket"
     : undefined;
 }
 
-const credentialFields: readonly string[] = ["accessKeyId", "secretAccessKey", "sessionToken"];
-
-const hasFields = (fields: readonly string[], wanted: readonly string[]): boolean =>
-  wanted.every((name) => fields.includes(name));
-
-/** Returns the field names of a JSON object, after any byte order mark; none for other texts. */
-function fieldsOf(text: string): readonly string[] {
+/** Parses a JSON object, after any byte order mark. Other texts give an empty object. */
+function objectOf(text: string): Readonly<Record<string, unknown>> {
   try {
-    return Object.keys(JSON.parse(text.replace(/^[\x80-\xff]+/, "")) as object);
+    return { ...(JSON.parse(text.replace(/^[\x80-\xff]+/, "")) as object) };
   } catch {
-    return [];
+    return {};
   }
 }
 
@@ -54,12 +65,32 @@ function publicKeyOf(seed: string): string {
   return Buffer.from(publicKey.export({ format: "jwk" }).x ?? "", "base64url").toString("hex");
 }
 
-/** Throws KEY_UNSAFE if bytes that are about to become public contain a secret. `what` names them for the user. */
-export function refuseSecret(bytes: Uint8Array, what: string): void {
-  const secret = secretIn(bytes);
-  if (secret === undefined) return;
-  throw new LocalTreeError(
-    `${what} contains ${secret}, which everybody could read; it was not sent. Keep secrets outside of what you publish`,
+/**
+ * Throws KEY_UNSAFE if bytes that are about to become public contain a secret of smalti. `what` names them for the user,
+ * and `path` is their path in a tree. A key is recognised by its content: a seed together with the public key that
+ * belongs to it. Examples with invented values are no keys.
+ */
+export function refuseSecret(
+  bytes: Uint8Array,
+  what: string,
+  { allowPrivateKeys, signer, path = "" }: SecretPolicy & { readonly path?: string } = {},
+): void {
+  const text = searchableText(bytes);
+  if (text === "") return;
+  const seeds = [...text.matchAll(seedField)].slice(0, seedsMax);
+  const publicKeys = seeds.map(([, seed = ""]) => publicKeyOf(seed));
+  if (signer !== undefined && publicKeys.includes(signer.publicKey))
+    throw unsafe(what, "a private key", ". This key signs the update, so no option allows it");
+  if (allowPrivateKeys === true) return;
+  const hasKey = publicKeys.some((publicKey) => text.includes(publicKey));
+  const secret = hasKey ? "a private key" : secretDocumentIn(text, path);
+  if (secret !== undefined)
+    throw unsafe(what, secret, ", or use --allow-private-keys if it is meant to be public");
+}
+
+function unsafe(what: string, secret: string, advice: string): LocalTreeError {
+  return new LocalTreeError(
+    `${what} contains ${secret}, which everybody could read; it was not sent. Keep secrets outside of what you publish${advice}`,
     "KEY_UNSAFE",
   );
 }
@@ -68,12 +99,13 @@ export function refuseSecret(bytes: Uint8Array, what: string): void {
 export async function refuseSecretFiles(
   changes: Plan["changes"],
   local: ReadonlyMap<string, LocalLeaf>,
+  { allowPrivateKeys, signer }: SecretPolicy,
 ): Promise<void> {
   let pauseMs = performance.now() + stretchMs;
   for (const { path, leaf } of changes) {
     const file = local.get(path)?.file;
     if (file === undefined || leaf?.kind !== "file" || leaf.size > searchedBytesMax) continue;
-    refuseSecret(contentOf(file), JSON.stringify(path));
+    refuseSecret(contentOf(file), JSON.stringify(path), { allowPrivateKeys, signer, path });
     if (performance.now() < pauseMs) continue;
     await setImmediate();
     pauseMs = performance.now() + stretchMs;

@@ -100,6 +100,8 @@ export async function publishChanges(options: {
   readonly source?: UpdateSource;
   /** Encoded terms, if the update brings sealed content or changes when it opens. */
   readonly embargo?: Uint8Array;
+  /** Whether to publish private keys that are meant to be public, such as test fixtures. Never the key of `signer`. */
+  readonly allowPrivateKeys?: boolean;
   /** Milliseconds to go on waiting while too many writers refuse. Default: 30 s. */
   readonly witnessPatienceMs?: number;
   readonly onWitnessed?: (rows: readonly Witnessed[]) => void;
@@ -108,7 +110,7 @@ export async function publishChanges(options: {
   readonly onLate?: (writer: string) => void;
 }): Promise<Published> {
   const { trust, signer, plan, source, embargo } = options;
-  await refuseSecretFiles(plan.changes, options.local);
+  await refuseSecretFiles(plan.changes, options.local, options);
   const changes = encodeChanges(plan);
   const record = {
     group: trust.network.group,
