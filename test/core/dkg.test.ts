@@ -246,6 +246,28 @@ describe("a writer that is away", () => {
     );
   });
 
+  it("asks for a batch if empty commits have passed the time at which a session finishes", () => {
+    const world = new JointWorld(4);
+    const present = world.writers.slice(1);
+    const { holder } = writerOf(world, 1);
+    world.change({ kind: "joint-key", name, allowsAbsent: true });
+    for (let round = 0; round < 2; round++)
+      world.order(
+        ...present.flatMap((writer) => pending(world, writer)).map((one) => message(one)),
+      );
+    assert.deepEqual(pending(world, writerOf(world, 1)), []);
+    assert.ok(holder.finishesAtMs < Infinity);
+    assert.deepEqual(holder.overdue, []);
+    world.nowMs += dayMs;
+    world.order();
+    pending(world, writerOf(world, 1));
+    assert.deepEqual([keyOf(world).publicKey, holder.overdue.length], [undefined, 1]);
+    world.order(timeUp);
+    pending(world, writerOf(world, 1));
+    assert.ok(keyOf(world).publicKey);
+    assert.deepEqual(holder.overdue, []);
+  });
+
   it("keeps a new key from being created on the word of a possible liar", () => {
     const world = new JointWorld(4);
     const [away, liar] = [writerOf(world, 0), writerOf(world, 3)];

@@ -58,6 +58,8 @@ export class JointSigner implements Service, Signing {
   readonly #renewals: Renewals;
   readonly #signedLog: SignedLog;
   #holder: JointHolder | undefined;
+  /** The overdue DKG sessions for which this host has ordered a batch. */
+  #nudged: readonly string[] = [];
 
   constructor(of: SignerParts) {
     this.#of = of;
@@ -132,9 +134,17 @@ export class JointSigner implements Service, Signing {
     const waits = this.#untilTimeMs() <= 0;
     if (waits && this.#said.begin("time") === "new")
       this.#submit("time", messageKinds.timeUp, encodeTimeUp(epoch));
+    this.#finishOverdue(this.#holder.overdue);
     if (this.#holder.isPatient) return soonMs;
     const pauseMs = words.size > 0 || waits || this.#wishes.size > 0 ? againMs / 2 : longestMs;
     return Math.min(pauseMs, Math.max(soonMs, this.#untilTimeMs()));
+  }
+
+  /** Orders one batch for overdue DKG sessions. A session that this does not finish waits for something else. */
+  #finishOverdue(overdue: readonly string[]): void {
+    if (overdue.every((session) => this.#nudged.includes(session))) return;
+    const timeUp = encodeTimeUp(this.#of.network.epoch);
+    if (this.#submit("overdue", messageKinds.timeUp, timeUp)) this.#nudged = overdue;
   }
 
   /** Finds out what is to be signed. */

@@ -71,6 +71,7 @@ export class JointHolder {
   /** The same at the previous call. */
   #before: ReadonlyMap<string, Uint8Array | undefined> = new Map();
   #finishesAtMs = Number.POSITIVE_INFINITY;
+  #overdue: string[] = [];
   #isPatient = false;
   #nowMs = 0;
   /** Later attempts, by when this writer saw them first. */
@@ -95,6 +96,7 @@ export class JointHolder {
     this.#before = this.#due;
     this.#due = new Map();
     this.#finishesAtMs = Number.POSITIVE_INFINITY;
+    this.#overdue = [];
     this.#isPatient = this.#registry.isWaiting(view, nowMs);
     const mayDeal = !this.#isPatient;
     let count = 0;
@@ -110,6 +112,7 @@ export class JointHolder {
       if (key.round > 0 && context.current?.epoch !== key.epoch) continue;
       const atMs = this.#dealer.poll(context, say, mayDeal);
       if (atMs > view.state.tsMs) this.#finishesAtMs = Math.min(this.#finishesAtMs, atMs);
+      else this.#overdue.push(`${key.by} ${key.round} ${atMs}`);
       const own = wants.filter((want) => want.key === name);
       this.#sign(context, own, say);
     }
@@ -119,6 +122,14 @@ export class JointHolder {
   /** Order time at which a DKG session finishes if any message is ordered then; infinity if none waits for that. */
   get finishesAtMs(): number {
     return this.#finishesAtMs;
+  }
+
+  /**
+   * Names the DKG sessions whose time has passed, and that have not finished. Empty commits advance the time, but only a
+   * batch with a message finishes a session.
+   */
+  get overdue(): readonly string[] {
+    return this.#overdue;
   }
 
   /** Whether it has more to say, or gives others a moment to finish, and must look again soon. */
