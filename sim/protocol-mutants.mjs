@@ -1,6 +1,13 @@
 /** Planted bugs in protocol versions, and in the guard of execution. */
 export const protocolMutants = [
   {
+    file: "core/committee/approve.js",
+    find: 'if (change.kind === "upgrade")\n',
+    put: "if (false)\n",
+    says: "an upgrade waits for signatures in the state",
+    test: "core/protocol-upgrade",
+  },
+  {
     file: "core/committee/upgrade.js",
     find: "writers.delete(nodeKey)",
     put: "writers.has(nodeKey)",

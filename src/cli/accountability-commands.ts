@@ -231,7 +231,8 @@ async function appeal(
   note(`pardoning: ${detail}`);
   const about = { culprit, evidence, reason: options.why };
   const { group, configuration } = trust.network;
-  if (configuration.threshold > 1) return decideWith({ kind: "pardon", ...about }, [key], options);
+  if (configuration.threshold > 1)
+    return void (await decideWith({ kind: "pardon", ...about }, [key], options));
   const pardon = signPardon({ group, administrator: key.publicKey, ...about }, key.signer);
   const { id } = await firstAnswer(options, (server) =>
     post<{ id: string }>(`${server}/.smalti/v1/pardons`, pardon.wire),

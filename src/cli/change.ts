@@ -14,6 +14,7 @@ import { ConfigError } from "../app/genesis/index.ts";
 import { askJson, ServerError } from "../app/http/index.ts";
 import { CodedError, fromBase64, limits, type PublicKey } from "../core/base/index.ts";
 import {
+  type ChangeRecord,
   type CommitteeChange,
   changeText,
   type LabelName,
@@ -90,39 +91,31 @@ export async function isDecided(
   change: CommitteeChange,
   options: DeciderOptions,
 ): Promise<boolean> {
-  return propose(change, await signersOf(options), options);
+  return decideWith(change, await signersOf(options), options);
 }
 
-/** {@link decideChange} with loaded keys. */
+/** {@link isDecided} with loaded keys. */
 export async function decideWith(
-  change: CommitteeChange,
-  keys: readonly LoadedKey[],
-  options: CommonOptions,
-): Promise<void> {
-  await propose(change, keys, options);
-}
-
-async function propose(
   change: CommitteeChange,
   keys: readonly LoadedKey[],
   options: CommonOptions,
 ): Promise<boolean> {
   const trust = await newestTrust(options);
-  const { group } = trust.network;
+  const signers = keys.map(({ signer }) => signer);
+  return submitChange(signChange(newRecord(change, trust), signers), { trust, options });
+}
+
+/** The record of a new change. */
+export function newRecord(change: CommitteeChange, { network }: EpochTrust): ChangeRecord {
   // Hosts compare it with the time of the order, which stands still while a network is idle.
   const untilMs = Date.now() + limits.proposalMs / 2;
-  const record = { group, nonce: randomBytes(16).toString("hex"), untilMs, change };
-  const signed = signChange(
-    record,
-    keys.map(({ signer }) => signer),
-  );
-  return submit(signed, { trust, options });
+  return { group: network.group, nonce: randomBytes(16).toString("hex"), untilMs, change };
 }
 
 /** Adds signatures to a change that another administrator proposed. */
 export async function signProposedChange(text: string, options: DeciderOptions): Promise<void> {
   const trust = await newestTrust(options);
-  const keys = await deciderKeys(options, trust);
+  const keys = await signersOf(options);
   const { proposals } = await epochReport(options, trust);
   const chosen = byId(proposals, text, {
     idOf: ({ id }) => id,
@@ -146,7 +139,7 @@ export async function signProposedChange(text: string, options: DeciderOptions):
     );
   // What the key signs. The server's description of it may be another one.
   note(`signing: ${changeText(signed.value.record.change)}`);
-  await submit(signed.value, { trust, options });
+  await submitChange(signed.value, { trust, options });
 }
 
 /** Loads the keys of `--sign-with`. */
@@ -154,17 +147,6 @@ export async function signersOf(options: DeciderOptions): Promise<readonly Loade
   const { signWith } = options;
   if (signWith === undefined) return [await keyOf(options, "administrator")];
   return Promise.all(signWith.map((file) => loadKeyFile(file, "administrator")));
-}
-
-/** Loads the keys that decide an upgrade: those of administrators, or node keys of writers in a network without any. */
-export async function deciderKeys(
-  options: DeciderOptions,
-  { network }: EpochTrust,
-): Promise<readonly LoadedKey[]> {
-  if (network.configuration.administrators.length > 0) return signersOf(options);
-  const { signWith } = options;
-  if (signWith === undefined) return [await keyOf(options, "node")];
-  return Promise.all(signWith.map((file) => loadKeyFile(file, "node")));
 }
 
 interface Submission {
@@ -175,7 +157,8 @@ interface Submission {
 /** After this time, a command says for whom it waits, milliseconds. */
 const tellMs = 5000;
 
-async function submit(signed: SignedChange, by: Submission): Promise<boolean> {
+/** Submits a signed change, and prints the outcome. Returns whether it needs no more signatures. */
+export async function submitChange(signed: SignedChange, by: Submission): Promise<boolean> {
   const late = setTimeout(
     () => note("waiting until a quorum of writers has ordered the change; see smalti status"),
     tellMs,
@@ -265,6 +248,13 @@ async function nextEpoch(epoch: number, options: CommonOptions): Promise<void> {
   note(`epoch ${epoch} is still ending; see: smalti epoch show`);
 }
 
+/** The likely reasons of a refusal. The log records only its code. */
+function refusalHint({ kind }: CommitteeChange): string {
+  return kind === "joint-key"
+    ? "the name is taken, there are too many keys, or a writer would get no share; see smalti key ls and smalti status"
+    : "something else was decided meanwhile; see smalti member plan";
+}
+
 interface Outcome {
   readonly state: "decided" | "waits";
   readonly missing: number;
@@ -276,7 +266,7 @@ interface Outcome {
  * until it is ordered. Throws REFUSED.
  */
 async function outcomeOf(
-  { id, signatures }: SignedChange,
+  { id, record, signatures }: SignedChange,
   { trust, options }: Submission,
 ): Promise<Outcome | undefined> {
   const { answer } = await askAny(serversOf(options, trust), async (server) => {
@@ -295,7 +285,7 @@ async function outcomeOf(
   if (decision !== undefined)
     throw new CodedError(
       "REFUSED",
-      `the order refused the change (${decision.conflicts.join("; ")}): something else was decided meanwhile; see smalti member plan`,
+      `the order refused the change (${decision.conflicts.join("; ")}): ${refusalHint(record.change)}`,
     );
   if (state === "finished") return undefined;
   const { proposals } = await epochReport(options, trust);

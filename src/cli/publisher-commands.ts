@@ -187,7 +187,7 @@ async function changeRights(
     const untilMs = until === undefined ? undefined : Date.now() + until * 1000;
     const publishers = [key, ...others];
     const change = { kind: "grant", publishers, needs, name, trees, perHour, untilMs } as const;
-    return decideWith(change, [administrator], options);
+    return void (await decideWith(change, [administrator], options));
   }
   const { signer } = administrator;
   const { verified } = await changePublisher({

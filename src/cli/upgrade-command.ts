@@ -1,20 +1,29 @@
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { EpochTrust } from "../app/client/index.ts";
 import type { EpochReport } from "../app/gateway/index.ts";
 import { CodedError, protocolVersions } from "../core/base/index.ts";
 import {
+  changeText,
+  decidersOf,
+  missingSignatures,
+  type ProtocolSupport,
+} from "../core/committee/index.ts";
+import { type SignedChange, signChange, withSignatures } from "../core/mirror/index.ts";
+import { type LoadedKey, loadKeyFile } from "../io/files/index.ts";
+import {
   type DeciderOptions,
-  deciderKeys,
-  decideWith,
   epochReport,
   newestTrust,
-  withSigners,
+  newRecord,
+  signersOf,
+  submitChange,
 } from "./change.ts";
-import { type CommonOptions, serversOf } from "./context.ts";
+import { type CommonOptions, keyOf, serversOf, withOutput, withTrust } from "./context.ts";
 import { listedMirrors } from "./listed-mirrors.ts";
 import { note, say, sayJson } from "./output.ts";
 import { protocolFlag } from "./protocol-flag.ts";
 import { plannedUpgradeText, protocolIn, protocolLines, targetVersion } from "./protocol-text.ts";
+import { readProposal, writeProposal } from "./upgrade-proposal.ts";
 import {
   addressConflicts,
   type HostReadiness,
@@ -27,17 +36,19 @@ import {
 interface UpgradeFlags extends DeciderOptions {
   readonly to?: number;
   readonly force?: boolean;
+  readonly proposal?: string;
 }
 
 /** `smalti epoch upgrade`: raises the protocol version of the next epoch. */
 export function upgradeCommand(epoch: Command): void {
-  withSigners(
-    epoch
-      .command("upgrade")
-      .description(
-        "raise the protocol version from the next epoch on; without administrators, a quorum of writers signs with their node keys",
-      ),
-  )
+  withOutput(withTrust(epoch.command("upgrade")))
+    .description(
+      "raise the protocol version from the next epoch on; without administrators, a quorum of writers signs with their node keys",
+    )
+    .option(
+      "--sign-with <file...>",
+      "key files of administrators (default: keys/administrator.json in the home directory); others can sign later with --proposal",
+    )
     .option(
       "--to <version>",
       "protocol version (default: the newest of this release)",
@@ -47,21 +58,83 @@ export function upgradeCommand(epoch: Command): void {
       "--force",
       "upgrade once a quorum of writers is ready; the others stop until they are upgraded",
     )
+    .addOption(
+      new Option(
+        "--proposal <file>",
+        "add signatures to the upgrade that another administrator proposed in this file",
+      ).conflicts("to"),
+    )
     .action(upgrade);
 }
 
 async function upgrade(options: UpgradeFlags): Promise<void> {
-  const { to: version = protocolVersions.newest, force = false } = options;
   const trust = await newestTrust(options);
+  const proposal =
+    options.proposal === undefined
+      ? undefined
+      : await readProposal(options.proposal, trust.network);
+  const version = proposal?.upgrade.version ?? options.to ?? protocolVersions.newest;
   const report = await epochReport(options, trust);
   if (isSettled(report, version, options)) return;
-  // Signatures for two proposals do not add up.
-  for (const { id, change } of report.proposals)
-    if (change.startsWith(`upgrade to protocol version ${version},`))
-      note(
-        `warning: this upgrade is proposed already; to add a signature to that proposal: smalti member sign ${id.slice(0, 16)}`,
-      );
   const keys = await deciderKeys(options, trust);
+  // Every signer checks the writers again: the proposal may be old, or its author may lie.
+  const support = await announcementsFor(version, { options, trust, report });
+  const release = protocolVersions.newestSince;
+  const unsigned =
+    proposal?.signed ??
+    signChange(newRecord({ kind: "upgrade", version, release, support }, trust), []);
+  if (proposal !== undefined) note(`signing: ${changeText(proposal.upgrade)}`);
+  await signAndSubmit(unsigned, keys, { options, trust });
+}
+
+interface Invocation {
+  readonly options: UpgradeFlags;
+  readonly trust: EpochTrust;
+}
+
+/** Loads the keys that decide an upgrade: those of administrators, or node keys of writers in a network without any. */
+async function deciderKeys(
+  options: DeciderOptions,
+  { network }: EpochTrust,
+): Promise<readonly LoadedKey[]> {
+  if (network.configuration.administrators.length > 0) return signersOf(options);
+  const { signWith } = options;
+  if (signWith === undefined) return [await keyOf(options, "node")];
+  return Promise.all(signWith.map((file) => loadKeyFile(file, "node")));
+}
+
+/** Submits the upgrade if the keys complete its signatures, and otherwise saves it for the next signer. */
+async function signAndSubmit(
+  change: SignedChange,
+  keys: readonly LoadedKey[],
+  { options, trust }: Invocation,
+): Promise<void> {
+  const { configuration } = trust.network;
+  const { id, record } = change;
+  const { administrators } = decidersOf(configuration, record.change);
+  if (!keys.some(({ publicKey }) => administrators.includes(publicKey)))
+    throw new CodedError(
+      "NOT_ADMINISTRATOR",
+      "no given key may sign an upgrade of this network; name one with --sign-with",
+    );
+  const signers = keys.map(({ signer }) => signer);
+  const signed = withSignatures(change, signers, { configuration, verifier: trust.verifier });
+  const signedBy = new Set(signed.signatures.map(([key]) => key));
+  const missing = missingSignatures(configuration, record.change, signedBy);
+  if (missing === 0) return void (await submitChange(signed, { trust, options }));
+  const file = options.proposal ?? `upgrade-${id.slice(0, 16)}.json`;
+  await writeProposal(file, signed);
+  const text = `waits for ${missing} more signature${missing === 1 ? "" : "s"}: give ${file} to the next signer, who runs: smalti epoch upgrade --proposal FILE`;
+  if (options.output === "json") sayJson({ id, state: "waits", missing, file, text });
+  else say(`${id.slice(0, 16)}  ${text}`);
+}
+
+/** Collects the writers' announcements, and warns about hosts that are not ready. Throws UPGRADE_NOT_READY. */
+async function announcementsFor(
+  version: number,
+  { options, trust, report }: Invocation & { readonly report: EpochReport },
+): Promise<readonly ProtocolSupport[]> {
+  const { force = false } = options;
   const listed = [...joiningServers(report), ...(await listedMirrors(trust))];
   const hosts = await askHosts([...writerServers(options, trust), ...listed], version);
   const announced = writerReadiness(hosts, version, trust);
@@ -72,9 +145,7 @@ async function upgrade(options: UpgradeFlags): Promise<void> {
   }));
   warnOfHosts(hosts, conflicts, trust);
   refuseUnready(writers, { version, force, trust, hasConflicts: conflicts.size > 0 });
-  const support = writers.flatMap((writer) => writer.support ?? []);
-  const release = protocolVersions.newestSince;
-  await decideWith({ kind: "upgrade", version, release, support }, keys, options);
+  return writers.flatMap((writer) => writer.support ?? []);
 }
 
 /** Says so if the network runs the version already, or will. Throws USAGE if `--to` names an earlier one. */

@@ -31,6 +31,7 @@ import {
   type MirrorState,
   readChange,
   readSnapshotList,
+  withSignatures,
 } from "../../src/core/mirror/index.ts";
 import { initialState } from "../../src/core/replica/index.ts";
 import { refoundedState, successorState } from "../../src/core/replica/succession.ts";
@@ -78,8 +79,28 @@ function outcomeOf(change: CommitteeChange, signers = ["a0", "a1"], at = view): 
 describe("an upgrade", () => {
   test("needs the administrators, and the announcements of a quorum of writers", () => {
     assert.equal(outcomeOf(upgrade()), "planned");
-    assert.equal(outcomeOf(upgrade(), ["a0"]), "waits");
+    assert.equal(outcomeOf(upgrade(), ["a0"]), "TOO_FEW_SIGNATURES");
     assert.equal(outcomeOf(upgrade(), ["w0 node", "w1 node", "w2 node"]), "NOT_ADMINISTRATOR");
+  });
+
+  test("collects signatures outside the order, and keeps only those that count", () => {
+    const first = signed(upgrade(), ["a0", "w0 node"]);
+    const forged = {
+      ...first,
+      signatures: [...first.signatures, [key("a1"), new Uint8Array(64)] as const],
+    };
+    const keysAfter = (...names: readonly string[]) =>
+      withSignatures(
+        forged,
+        names.map((name) => signatures.signer(name)),
+        view,
+      );
+    assert.deepEqual(
+      keysAfter("a0").signatures.map(([one]) => one),
+      [key("a0")],
+    );
+    const complete = must(readChange(keysAfter("a1").wire, group));
+    assert.equal(must(decide(emptyMembership, complete, view)).kind, "planned");
   });
 
   const two = [announce("w0"), announce("w1")];
@@ -116,7 +137,7 @@ describe("an upgrade", () => {
       must(decide(emptyMembership, signed(upgrade(), writers), alone)).membership.endingMs,
       tsMs,
     );
-    assert.equal(outcomeOf(upgrade(), writers.slice(1), alone), "waits");
+    assert.equal(outcomeOf(upgrade(), writers.slice(1), alone), "TOO_FEW_SIGNATURES");
     assert.equal(outcomeOf({ kind: "end-epoch" }, writers, alone), "NOT_ADMINISTRATOR");
   });
 });

@@ -190,7 +190,7 @@ test("writers without administrators upgrade together, once their addresses agre
   }));
   await startAll(net);
   const on = (name: string, ...args: readonly string[]): Promise<Ran> =>
-    smalti(args, { home: net.host(name).host.home });
+    smalti(args, { home: net.host(name).host.home, cwd: odd.host.home });
   const refused = await on("w0", "epoch", "upgrade");
   assert.match(
     refused.stderr,
@@ -198,13 +198,14 @@ test("writers without administrators upgrade together, once their addresses agre
   );
   await cp(net.testnet.genesisFile, genesisOf(odd));
   await restart(odd);
-  const { id, missing } = JSON.parse((await on("w0", "epoch", "upgrade", "-o", "json")).stdout);
+  const { file, missing } = JSON.parse((await on("w0", "epoch", "upgrade", "-o", "json")).stdout);
   assert.equal(missing, 2);
-  assert.match(
-    await net.must("member", "plan"),
-    /upgrade to protocol version \d+.* lacks 2 signatures/,
-  );
-  for (const name of ["w1", "w2"]) assert.equal((await on(name, "member", "sign", id)).code, 0);
+  const sign = (name: string, proposal = file) =>
+    on(name, "epoch", "upgrade", "--proposal", proposal);
+  assert.match((await sign("w1", net.testnet.genesisFile)).stderr, /is not a proposed upgrade/);
+  assert.match((await sign("w0")).stdout, /waits for 2 more signatures/);
+  assert.match((await sign("w1")).stdout, /waits for 1 more signature:/);
+  assert.match((await sign("w2")).stdout, /decided/);
   await untilProtocol(net, protocolVersions.newest);
   assert.match(await net.must("epoch", "upgrade"), /runs protocol version \d+ already/);
   assert.match((await net.run("epoch", "upgrade", "--to", "1")).stderr, /never lowered/);

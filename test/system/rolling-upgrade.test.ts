@@ -224,7 +224,7 @@ describe("hosts of earlier releases that a forced upgrade leaves behind", () => 
   });
 });
 
-test("a released reader that missed the first of two signatures catches up with this release", async (t) => {
+test("an upgrade that lacks a signature changes nothing for a released reader", async (t) => {
   const directory = await mkdtemp(join(tmpdir(), "smalti-net-"));
   const net = new Net(
     await createTestnet({ directory, writers: 1, readers: 1, protocol: 1 }),
@@ -244,14 +244,25 @@ test("a released reader that missed the first of two signatures catches up with 
   const reader = net.host("r0");
   reader.program = release("e2358df").main;
   await Promise.all([net.host("w0").start(), reader.start()]);
-  const { id } = JSON.parse(await net.must("epoch", "upgrade", "-o", "json"));
-  // A proposal adds nothing to the log, so the reader still follows.
+  const proposed = await smalti(["epoch", "upgrade", "-o", "json"], {
+    home: directory,
+    cwd: directory,
+  });
+  const file = join(directory, JSON.parse(proposed.stdout).file);
+  const body = Buffer.from(JSON.parse(await readFile(file, "utf8")).change, "base64");
+  const headers = { "content-type": "application/octet-stream" };
+  const sent = await fetch(`${net.host("w0").http}/.smalti/v1/changes`, {
+    method: "POST",
+    headers,
+    body,
+  });
+  assert.match(await sent.text(), /TOO_FEW_SIGNATURES/);
   await publishFile(net, "proposed");
   await net.agree(1, 60_000);
   await reader.end();
   reader.program = main;
   await reader.start();
-  await net.must("member", "sign", id, "--sign-with", second);
+  await net.must("epoch", "upgrade", "--proposal", file, "--sign-with", second);
   await publishFile(net, "decided");
   await net.agree(2, 60_000);
   assert.ok(reader.isRunning, reader.log);

@@ -1,4 +1,4 @@
-import { limits, protocolVersions, readBigEndian } from "../../core/base/index.ts";
+import { protocolVersions, readBigEndian } from "../../core/base/index.ts";
 import { firstEpochOf, type Network } from "../../core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../core/consensus/index.ts";
 import {
@@ -39,12 +39,8 @@ async function* suspectBatches(
   const checked = store.state.get(logKeys.upgradesUntil);
   const groupStart = firstEpochOf(network).parent?.at.commit.index ?? 0;
   const after = Math.max(checked === undefined ? 0 : readBigEndian(checked), groupStart);
-  // A decided change adds a leaf to the log, so no checkpoint after a missed one is certified here. A proposal that
-  // waits for more signatures adds none, and counts until it expires.
-  const { administrators, threshold } = network.configuration;
-  const mayWait = threshold > 1 || administrators.length === 0;
-  const certifiedMs = stateIn(store.state, stateKeys.certifiedState)?.tsMs ?? 0;
-  const sinceMs = certifiedMs - (mayWait ? limits.proposalMs : 0);
+  // An upgrade with any effect adds a leaf to the log, so no checkpoint after a missed one is certified here.
+  const sinceMs = stateIn(store.state, stateKeys.certifiedState)?.tsMs ?? 0;
   for (let index = state.commit.index; index > after; index--) {
     const batch = await store.batches.batch(index);
     if (batch === undefined || batch.tsMs < sinceMs) return;

@@ -37,7 +37,7 @@ export type Approved =
 
 /**
  * Adds verified signatures to a change. Faults: NOT_ADMINISTRATOR, EXPIRED_CHANGE, KNOWN_SIGNATURE. While signatures
- * are missing, also TOO_MANY_PROPOSALS and those of {@link planFault}.
+ * are missing, also TOO_FEW_SIGNATURES, TOO_MANY_PROPOSALS and those of {@link planFault}.
  */
 export function approve(before: Membership, signed: SignedBy, present: Present): Result<Approved> {
   const { id, change, untilMs } = signed;
@@ -57,9 +57,8 @@ export function approve(before: Membership, signed: SignedBy, present: Present):
   const proposals = new Map(waiting);
   const missing = missingSignatures(configuration, change, all);
   if (missing > 0) {
-    if (fault !== undefined) return fail(fault.code, fault.detail);
-    if (known === undefined && !hasRoom(proposals, proposer))
-      return fail("TOO_MANY_PROPOSALS", "too many of this administrator's changes wait for others");
+    const reason = fault ?? waitFault(proposals, signed, proposer);
+    if (reason !== undefined) return fail(reason.code, reason.detail);
     proposals.set(id, { change, nonce: signed.nonce, proposer, signers: all, untilMs });
     return ok({ kind: "waits", membership: { ...before, proposals }, missing });
   }
@@ -75,9 +74,24 @@ function isInTime(untilMs: number, tsMs: number): boolean {
   return untilMs > tsMs && untilMs <= tsMs + limits.proposalMs;
 }
 
-function hasRoom(proposals: Membership["proposals"], proposer: PublicKey): boolean {
+/** Why a change cannot wait for further signatures. */
+function waitFault(
+  proposals: Membership["proposals"],
+  { id, change }: PlannedChange,
+  proposer: PublicKey,
+): Fault | undefined {
+  // A waiting change adds nothing to the log, so releases that ignore upgrades would differ without noticing.
+  if (change.kind === "upgrade")
+    return {
+      code: "TOO_FEW_SIGNATURES",
+      detail: "an upgrade is ordered only with all its signatures",
+    };
   const own = [...proposals.values()].filter((one) => one.proposer === proposer);
-  return own.length < limits.proposalsPerAdministratorMax;
+  if (proposals.has(id) || own.length < limits.proposalsPerAdministratorMax) return undefined;
+  return {
+    code: "TOO_MANY_PROPOSALS",
+    detail: "too many of this administrator's changes wait for others",
+  };
 }
 
 function unexpired(proposals: Membership["proposals"], tsMs: number): Membership["proposals"] {

@@ -60,4 +60,10 @@ export {
 } from "./membership.ts";
 export { membershipShape, membershipValue } from "./membership-codec.ts";
 export { withoutProtocolEntry, withProtocolEntry } from "./protocol-entry.ts";
-export { type ProtocolSupport, releaseShape, signSupport, supportersOf } from "./upgrade.ts";
+export {
+  type ProtocolSupport,
+  releaseShape,
+  signSupport,
+  supportersOf,
+  type Upgrade,
+} from "./upgrade.ts";

@@ -110,6 +110,7 @@ export {
   type SignedChange,
   signChange,
   signProposed,
+  withSignatures,
 } from "./membership.ts";
 export {
   exportCollisions,

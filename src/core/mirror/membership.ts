@@ -76,6 +76,21 @@ export function signProposed(
   return ok(signChange(record.value, signers));
 }
 
+/** Adds signatures to a change. Drops those that do not count: invalid or repeated ones, and those of other keys. */
+export function withSignatures(
+  signed: SignedChange,
+  signers: readonly Signer[],
+  view: Pick<EpochView, "configuration" | "verifier">,
+): SignedChange {
+  const all = [...signChange(signed.record, signers).signatures, ...signed.signatures];
+  const byKey = new Map(
+    all.filter((one) => signersOf({ ...signed, signatures: [one] }, view).length > 0),
+  );
+  const signatures = [...byKey];
+  const wire = changeWire(encode(changeRecordValue(signed.record)), signatures);
+  return { ...signed, signatures, wire };
+}
+
 function changeWire(body: Uint8Array, signatures: SignedChange["signatures"]): Uint8Array {
   return encode([body, signatures.map(([key, signature]) => [fromHex(key), signature])]);
 }
