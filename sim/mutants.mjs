@@ -1400,8 +1400,8 @@ export const mutants = [
   },
   {
     file: "core/committee/approve.js",
-    find: "return own.length < limits.proposalsPerAdministratorMax;",
-    put: "return true;",
+    find: "own.length < limits.proposalsPerAdministratorMax",
+    put: "true",
     says: "an administrator fills the state with proposals",
   },
   {

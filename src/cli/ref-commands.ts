@@ -62,8 +62,6 @@ export function refCommands(program: Command): void {
         "USAGE",
         `a value has at most ${limits.registerValueBytesMax} bytes; publish a file instead, and set the name to its digest`,
       );
-    const { signer } = await keyOf(options, "publisher");
-    refuseSecret(value, "the value", { allowPrivateKeys: options.allowPrivateKeys, signer });
     return write(name, Uint8Array.from(value), options);
   });
   writing(ref.command("rm <name>").description("remove a name")).action(
@@ -129,6 +127,8 @@ async function write(
 ): Promise<void> {
   checkName(name);
   const { signer } = await keyOf(options, "publisher");
+  if (value !== undefined)
+    refuseSecret(value, "the value", { allowPrivateKeys: options.allowPrivateKeys, signer });
   const { trust, registers } = await registersOf(options);
   const written = await registers.write(name, value, signer);
   if (options.receipt !== undefined)

@@ -70,9 +70,7 @@ export function upgradeCommand(epoch: Command): void {
 async function upgrade(options: UpgradeFlags): Promise<void> {
   const trust = await newestTrust(options);
   const proposal =
-    options.proposal === undefined
-      ? undefined
-      : await readProposal(options.proposal, trust.network);
+    options.proposal === undefined ? undefined : await readProposal(options.proposal, trust);
   const version = proposal?.upgrade.version ?? options.to ?? protocolVersions.newest;
   const report = await epochReport(options, trust);
   if (isSettled(report, version, options)) return;
@@ -83,7 +81,10 @@ async function upgrade(options: UpgradeFlags): Promise<void> {
   const unsigned =
     proposal?.signed ??
     signChange(newRecord({ kind: "upgrade", version, release, support }, trust), []);
-  if (proposal !== undefined) note(`signing: ${changeText(proposal.upgrade)}`);
+  if (proposal !== undefined)
+    note(
+      `signing: ${changeText(proposal.upgrade)}; valid until ${new Date(unsigned.record.untilMs).toISOString()}`,
+    );
   await signAndSubmit(unsigned, keys, { options, trust });
 }
 

@@ -1,6 +1,7 @@
-import { CodedError, fromBase64, toBase64 } from "../core/base/index.ts";
-import { changeText, type Network, type Upgrade } from "../core/committee/index.ts";
+import { CodedError, fromBase64, limits, toBase64 } from "../core/base/index.ts";
+import { changeText, supportersOf, type Upgrade } from "../core/committee/index.ts";
 import { readChange, type SignedChange } from "../core/mirror/index.ts";
+import type { Trust } from "../core/proof/index.ts";
 import { readSaved, replaceFile } from "../io/files/index.ts";
 
 /**
@@ -14,15 +15,24 @@ export interface UpgradeProposal {
   readonly upgrade: Upgrade;
 }
 
-/** Writes a proposal. It holds no secret. Only `change` is read back; `description` is for people. */
+/** Writes a proposal. It holds no secret. Only `change` is read back; `description` is for people. Throws USAGE. */
 export async function writeProposal(file: string, { record, wire }: SignedChange): Promise<void> {
   const content = { version: 1, description: changeText(record.change), change: toBase64(wire) };
-  await replaceFile(file, `${JSON.stringify(content, undefined, 2)}\n`, 0o644);
+  await replaceFile(file, `${JSON.stringify(content, undefined, 2)}\n`, 0o644).catch(
+    fileError(`cannot write ${file}`, "run the command in a directory that you can write to"),
+  );
 }
 
-/** Reads a proposal without verifying its signatures. Throws USAGE, WRONG_GROUP, EXPIRED_CHANGE. */
-export async function readProposal(file: string, { group }: Network): Promise<UpgradeProposal> {
-  const read = readChange(wireIn(await readSaved(file)), group);
+/** Reads a proposal without verifying the signers. Throws USAGE, WRONG_GROUP, EXPIRED_CHANGE, NOT_SUPPORTED. */
+export async function readProposal(
+  file: string,
+  { network, verifier }: Trust,
+): Promise<UpgradeProposal> {
+  const { group, configuration, quorum } = network;
+  const text = await readSaved(file).catch(
+    fileError(`cannot read ${file}`, "--proposal takes the file that smalti epoch upgrade wrote"),
+  );
+  const read = readChange(wireIn(text), group);
   if (!read.ok && read.error.code === "WRONG_GROUP")
     throw new CodedError("WRONG_GROUP", `${file} is for another network; check --genesis`);
   const upgrade = read.ok ? read.value.record.change : undefined;
@@ -31,10 +41,18 @@ export async function readProposal(file: string, { group }: Network): Promise<Up
       "USAGE",
       `${file} is not a proposed upgrade; to propose one, run: smalti epoch upgrade`,
     );
-  if (read.value.record.untilMs <= Date.now())
+  const { untilMs } = read.value.record;
+  const again = "to make a new one, run: smalti epoch upgrade";
+  // Signatures for a distant deadline could be kept, and used when the signers no longer want the upgrade.
+  if (untilMs <= Date.now() || untilMs > Date.now() + limits.proposalMs)
     throw new CodedError(
       "EXPIRED_CHANGE",
-      `the proposal in ${file} has expired; to make a new one, run: smalti epoch upgrade`,
+      `the deadline of the proposal in ${file} is past, or too far ahead; ${again}`,
+    );
+  if (supportersOf(upgrade, { group, configuration, verifier }).length < quorum)
+    throw new CodedError(
+      "NOT_SUPPORTED",
+      `the proposal in ${file} lacks the announcements of a quorum of the present writers; ${again}`,
     );
   return { signed: read.value, upgrade };
 }
@@ -47,4 +65,13 @@ function wireIn(text: string): Uint8Array {
   } catch {
     return new Uint8Array(0);
   }
+}
+
+/** Returns a handler that names the cause of a failed file operation, and the next step. */
+function fileError(what: string, advice: string): (error: unknown) => never {
+  return (error) => {
+    if (error instanceof CodedError) throw error;
+    const { code = "unknown error" } = error as NodeJS.ErrnoException;
+    throw new CodedError("USAGE", `${what} (${code}); ${advice}`);
+  };
 }

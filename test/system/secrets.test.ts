@@ -83,7 +83,7 @@ describe("private keys stay private", () => {
       assert.throws(() => refuseSecret(bytes, "it"), /a share of a private key/);
   });
 
-  test("credentials of a bucket are refused only in s3.json", async () => {
+  test("credentials of a bucket are refused in s3.json and as a value, but not in other files", async () => {
     const directory = await site("with-credentials");
     const example = { accessKeyId: "YOUR_ACCESS_KEY_ID", secretAccessKey: "YOUR_SECRET" };
     await writeFile(join(directory, "config.example.json"), JSON.stringify(example));
@@ -92,6 +92,20 @@ describe("private keys stay private", () => {
     await writeFile(join(directory, "keys/s3.json"), JSON.stringify({ ...example, region: "r" }));
     const { stderr } = await net.run("publish", directory, "docs", "--dry-run");
     assert.match(stderr, /s3.json" contains the credentials.*--allow-private-keys.*KEY_UNSAFE/);
+    for (const path of ["", "s3.json.bak"])
+      assert.throws(
+        () => refuseSecret(Buffer.from(JSON.stringify(example)), "it", { path }),
+        /credentials/,
+      );
+  });
+
+  test("the key that signs is found after many others", () => {
+    const others = Array.from({ length: 70 }, () => `"seed": "${randomBytes(32).toString("hex")}"`);
+    const policy = { allowPrivateKeys: true, signer: JSON.parse(key) };
+    assert.throws(
+      () => refuseSecret(Buffer.from(`${others.join()}${key}`), "it", policy),
+      /signs the update/,
+    );
   });
 
   test("--allow-private-keys sends every key but the one that signs", async () => {

@@ -10,7 +10,7 @@ import { stretchMs } from "./walk-local.ts";
 
 /** Files up to this size are searched, bytes. Every secret file of smalti is smaller, also as UTF-16. */
 const searchedBytesMax = 65_536;
-/** Seeds in one text whose public key is computed. */
+/** Seeds in one text whose public key is computed, unless the text names the signer. */
 const seedsMax = 64;
 /** The PKCS #8 encoding of an Ed25519 key, up to its seed (RFC 8410 §7). */
 const pkcs8Prefix = "302e020100300506032b657004220420";
@@ -45,7 +45,8 @@ function secretDocumentIn(text: string, path: string): string | undefined {
   const isSavedShare = has("version", "group", "epoch", "index") && isDigest(json["share"]);
   if (isSavedShare || has("secret", "needs", "number", "bytes")) return "a share of a private key";
   // Only the name tells real credentials from the examples in documentation.
-  return posix.basename(path) === "s3.json" && has("accessKeyId", "secretAccessKey")
+  const mayBeReal = path === "" || posix.basename(path).startsWith("s3.json");
+  return mayBeReal && has("accessKeyId", "secretAccessKey")
     ? "the credentials of a bucket"
     : undefined;
 }
@@ -77,7 +78,8 @@ export function refuseSecret(
 ): void {
   const text = searchableText(bytes);
   if (text === "") return;
-  const seeds = [...text.matchAll(seedField)].slice(0, seedsMax);
+  const namesSigner = signer !== undefined && text.includes(signer.publicKey);
+  const seeds = [...text.matchAll(seedField)].slice(0, namesSigner ? undefined : seedsMax);
   const publicKeys = seeds.map(([, seed = ""]) => publicKeyOf(seed));
   if (signer !== undefined && publicKeys.includes(signer.publicKey))
     throw unsafe(what, "a private key", ". This key signs the update, so no option allows it");
