@@ -72,7 +72,10 @@ export async function buildRelease(commit: string): Promise<Release> {
     run("tar", ["-xf", "-"], execFileSync("git", git, { maxBuffer: 1 << 28 }));
     run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"]);
     // The compiler of this clone takes a fifth of the time.
-    run(process.execPath, [join(root, "node_modules/typescript-7/bin/tsc"), "-b", "src/cli"]);
+    const projects = ["src/cli", "src/page"].filter((one) =>
+      existsSync(join(directory, one, "tsconfig.json")),
+    );
+    run(process.execPath, [join(root, "node_modules/typescript-7/bin/tsc"), "-b", ...projects]);
     if (existsSync(join(directory, "scripts/bundle.mjs")))
       run(process.execPath, ["scripts/bundle.mjs"]);
     return {
