@@ -81,7 +81,11 @@ describe("unmodified clients of the gateway", () => {
   });
 
   test("before the first publish, every path is a 404 that is not cached", async () => {
-    for (const path of ["/", "/demo/", "/demo/x", "/@1/demo/x", "/.smalti/checkpoint"]) {
+    // The writer announces its share keys, so a checkpoint exists before any height.
+    const hasCheckpoint = async (): Promise<boolean> =>
+      (await get("/.smalti/checkpoint")).status === 200;
+    await until(hasCheckpoint, 30_000, "the first checkpoint");
+    for (const path of ["/", "/demo/", "/demo/x", "/@1/demo/x"]) {
       const { status, headers } = await get(path);
       assert.equal(status, 404, path);
       assert.equal(headers["cache-control"], "no-store", path);
