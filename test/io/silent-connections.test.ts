@@ -59,7 +59,7 @@ interface End {
   readonly history: string[];
 }
 
-async function survivingEnd(t: TestContext, self: 0 | 1, peerPort = 0): Promise<End> {
+async function createEnd(t: TestContext, self: 0 | 1, peerPort = 0): Promise<End> {
   const other = self === 0 ? 1 : 0;
   const events = new EventEmitter();
   const history: string[] = [];
@@ -89,9 +89,9 @@ async function survivingEnd(t: TestContext, self: 0 | 1, peerPort = 0): Promise<
 
 test("an idle link stays, and one that dies silently is dialled again", async (t) => {
   t.mock.timers.enable({ apis: ["setInterval"] });
-  const acceptor = await survivingEnd(t, 1);
+  const acceptor = await createEnd(t, 1);
   const proxy = await ForgetfulProxy.before(t, acceptor.links.port);
-  const dialler = await survivingEnd(t, 0, proxy.port);
+  const dialler = await createEnd(t, 0, proxy.port);
   const both = (event: string): Promise<unknown> =>
     Promise.all([once(dialler.events, event), once(acceptor.events, event)]);
   await both("up");
@@ -115,7 +115,7 @@ test("a release without heartbeats gets a probe instead of an empty frame", {
   timeout: 30_000,
 }, async (t) => {
   t.mock.timers.enable({ apis: ["setInterval"] });
-  const acceptor = await survivingEnd(t, 1);
+  const acceptor = await createEnd(t, 1);
   const released = connectTls({
     ...selfSigned(keys[0], "0.2.0"),
     host: "127.0.0.1",
