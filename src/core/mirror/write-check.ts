@@ -1,4 +1,4 @@
-import { type Digest, limits, type Steps } from "../base/index.ts";
+import { type Digest, isDigest, limits, type Steps } from "../base/index.ts";
 import type { Executed } from "./execution.ts";
 import { decodeState, encodeState, genesisState, type MirrorState } from "./state.ts";
 import { faultOfEntry } from "./stored-values.ts";
@@ -65,6 +65,7 @@ export class WriteCheck {
   }
 
   #verifyState(state: MirrorState): void {
+    if (differsOnlyInProgress(this.#before, state) && isProgressReadable(state)) return;
     readable("the state", () => {
       const decoded = decodeState(encodeState(changedPart(this.#before, state)));
       return decoded.ok ? undefined : decoded.error.detail;
@@ -86,6 +87,44 @@ function readable(what: string, faultOf: () => string | undefined): void {
   }
   if (fault !== undefined)
     throw new UnreadableWriteError(`${what} cannot be decoded again: ${fault}`);
+}
+
+/** The fields that nearly every batch changes. Checking them directly is far cheaper than decoding a state. */
+const progressFields: readonly (keyof MirrorState)[] = [
+  "commit",
+  "tsMs",
+  "messages",
+  "appends",
+  "checkpointMs",
+  "log",
+];
+
+function differsOnlyInProgress(before: MirrorState, after: MirrorState): boolean {
+  const fields = Object.keys(before) as (keyof MirrorState)[];
+  // Execution works on a copy of `pending`.
+  const isSame = (field: keyof MirrorState): boolean =>
+    field === "pending"
+      ? changedEntries(before.pending, after.pending).size === 0
+      : before[field] === after[field];
+  return fields.every((field) => progressFields.includes(field) || isSame(field));
+}
+
+/** Must accept nothing that the decoder refuses. */
+function isProgressReadable({
+  commit,
+  tsMs,
+  messages,
+  appends,
+  checkpointMs,
+  log,
+}: MirrorState): boolean {
+  const isNatural = (n: number): boolean => Number.isSafeInteger(n) && (n > 0 || Object.is(n, 0));
+  return (
+    [commit.index, tsMs, messages, appends, checkpointMs, log.size].every(isNatural) &&
+    isDigest(commit.digest) &&
+    log.hashes.length <= 64 &&
+    log.hashes.every(({ length }) => length === 32)
+  );
 }
 
 /** A state that has only what differs from `before`. */
