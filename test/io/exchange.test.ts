@@ -43,6 +43,11 @@ describe("one HTTP exchange", () => {
     return assert.rejects(ask(url(), { patienceMs }), { name: "ServerError", status: 500 });
   });
 
+  test("an error whose text stalls is an error with its status", () => {
+    answer = (_, response) => response.writeHead(500).flushHeaders();
+    return assert.rejects(ask(url(), { patienceMs }), { name: "ServerError", status: 500 });
+  });
+
   test("a stream may send each piece from the same memory, and a lent piece is freed", async () => {
     const sent = randomBytes(24 << 20);
     const pieces: Uint8Array[] = [];

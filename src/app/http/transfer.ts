@@ -57,7 +57,7 @@ export async function ask(url: string, options: Ask = {}): Promise<Answer> {
   throw new ServerError(url, response.statusCode, code, message ?? `HTTP ${response.statusCode}`);
 }
 
-/** Reads the text of an error. If that takes longer than `ms`, it has none: a server could drip it for days. */
+/** Reads the text of an error. If it stalls or takes longer than `ms`, it has none: a server could drip it for days. */
 async function textOf({ body }: Answer, url: string, ms: number): Promise<string> {
   let isLate = false;
   const timer = setTimeout(() => {
@@ -67,7 +67,7 @@ async function textOf({ body }: Answer, url: string, ms: number): Promise<string
   try {
     return (await readAll(body, limits.requestBytesMax, url)).toString();
   } catch (error) {
-    if (isLate) return "";
+    if (isLate || (error instanceof CodedError && error.code === "SILENT")) return "";
     throw error;
   } finally {
     clearTimeout(timer);
