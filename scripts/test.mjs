@@ -252,6 +252,7 @@ const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.te
 const computing = [
   /\/(agreeing|conformance|dag-order|faulty-leader|joint-key|listener|pbft|register-attacks)\.test\.js$/,
   /\/(dag-mutants|evidence|joint-signers|publisher-bounds|register-server)\.test\.js$/,
+  /\/(dkg|embargo-resharing|execution-fuzz)\.test\.js$/,
 ];
 
 /** The ends of the range that `engines` promises. */
