@@ -2,6 +2,7 @@ export { Aside } from "./aside.ts";
 export { FairLimiter } from "./fair-limiter.ts";
 export { broughtBytesMax, FairQueue } from "./fair-queue.ts";
 export { FairScheduler } from "./fair-scheduler.ts";
+export { forEachConcurrent } from "./for-each-concurrent.ts";
 export { LeastFirst } from "./least-first.ts";
 export { BusyError, Limiter } from "./limiter.ts";
 export { RecentActions } from "./recent-actions.ts";

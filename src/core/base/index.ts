@@ -1,5 +1,7 @@
 export { Allowance } from "./allowance.ts";
 export { assert, defined, InvariantError, unreachable } from "./assert.ts";
+export { Backoff } from "./backoff.ts";
+export { BoundedMap, BoundedSet } from "./bounded-map.ts";
 export {
   Author,
   type Brand,
