@@ -3,42 +3,44 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import ts from "typescript";
 
-const root = fileURLToPath(new URL("../../..", import.meta.url));
+const src = fileURLToPath(new URL("../../../src", import.meta.url));
 
-/** Matches class fields and module constants that are initialised with a collection. */
-const collections = [
-  /^ {2}(?:readonly |static )*(#?\w+)(?:: [^=\n]*)? = (?:new (?:Map|Set|WeakMap|WeakSet|Overlay)\b|\[\];)/gm,
-  /^(?:export )?const (\w+)(?:: [^=\n]*)? = new (?:Map|Set|WeakMap|WeakSet)\b/gm,
-];
+/** Collections whose type does not limit their size, unlike `BoundedMap`, `BoundedSet` and `LRUCache`. */
+const unbounded = /^(new (Map|Set|WeakMap|WeakSet|Overlay)\b|\[\]$)/;
 
-function inSources(): Set<string> {
-  const found = new Set<string>();
-  const src = join(root, "src");
-  for (const file of readdirSync(src, { recursive: true, encoding: "utf8" })) {
-    // The command line ends with its command, so its collections need no row.
-    if (!file.endsWith(".ts") || file.startsWith("cli/")) continue;
-    const text = readFileSync(join(src, file), "utf8");
-    for (const form of collections)
-      for (const [, name] of text.matchAll(form)) found.add(`${file} ${name}`);
-  }
-  return found;
+/** The class fields and module variables that start as such a collection, each with its doc comment. */
+function collectionsIn(file: string): { readonly name: string; readonly comment: string }[] {
+  const text = readFileSync(join(src, file), "utf8");
+  const source = ts.createSourceFile(file, text, ts.ScriptTarget.Latest, true);
+  const declarations = source.statements.flatMap<ts.PropertyDeclaration | ts.VariableDeclaration>(
+    (node) => {
+      if (ts.isClassDeclaration(node)) return node.members.filter(ts.isPropertyDeclaration);
+      if (!ts.isVariableStatement(node)) return [];
+      return node.declarationList.declarations.filter(
+        ({ initializer }) => initializer !== undefined && ts.isNewExpression(initializer),
+      );
+    },
+  );
+  return declarations
+    .filter(({ initializer }) => unbounded.test(initializer?.getText() ?? ""))
+    .map((node) => ({
+      name: `${file} ${node.name.getText()}`,
+      comment: ts.getJSDocCommentsAndTags(node).at(-1)?.getText() ?? "",
+    }));
 }
 
-test("docs/protocol/collections.md has the bound of each collection in src, and no others", () => {
-  const page = readFileSync(join(root, "docs/protocol/collections.md"), "utf8");
-  const rows = [...page.matchAll(/^\| `([^`]+)` `([^`]+)` \| (.+) \|$/gm)];
-  const documented = new Set(rows.map(([, file, name]) => `${file} ${name}`));
-  assert.equal(documented.size, rows.length, "each collection has one row");
-  const found = inSources();
-  assert.ok(found.size > 120, `only ${found.size} collections were found`);
+test("every long-lived collection has a bound in its type or in its doc comment", () => {
+  const collections = readdirSync(src, { recursive: true, encoding: "utf8" })
+    // A command's collections end with its process.
+    .filter((file) => file.endsWith(".ts") && !file.startsWith("cli/"))
+    .flatMap(collectionsIn);
+  assert.ok(collections.length > 120, `only ${collections.length} collections were found`);
+  const missing = collections.filter(({ comment }) => !/\bBound:/.test(comment));
   assert.deepEqual(
-    [...found].filter((each) => !documented.has(each)),
+    missing.map(({ name }) => name),
     [],
-    "collections without a row",
+    'use BoundedMap or BoundedSet, or write "Bound: …" in the doc comment',
   );
-  for (const [, file = "", name = ""] of rows) {
-    const text = readFileSync(join(root, "src", file), "utf8");
-    assert.ok(text.includes(name), `${file} has no ${name} any more`);
-  }
 });

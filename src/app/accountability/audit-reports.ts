@@ -26,7 +26,9 @@ interface ReportParts {
 /** The writers' reports on their audits: this host's own, and those of the others, which it fetches and passes on. */
 export class AuditReports {
   readonly #parts: ReportParts;
+  /** Bound: one report per writer, up to `auditReportBytesMax`. */
   readonly #kept = new Map<PublicKey, Kept>();
+  /** Bound: one per writer. */
   readonly #asking = new Map<PublicKey, Promise<Uint8Array | undefined>>();
 
   constructor(parts: ReportParts) {

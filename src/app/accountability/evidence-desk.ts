@@ -162,7 +162,7 @@ export class EvidenceDesk {
     return rows;
   }
 
-  /** Ordered proof → its row. */
+  /** Ordered proof → its row. Bound: `rowsKept` (4096) proofs; cleared when full. */
   readonly #rows = new Map<Digest, EvidenceRow>();
 
   #court(): Parameters<typeof judge>[1] {

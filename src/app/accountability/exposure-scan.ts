@@ -39,6 +39,7 @@ const [sliceMs, restFactor] = [10, 3];
 /** Batches between two writes of the record, unless they changed a finding. A larger backlog counts as `scanning`. */
 const backlogMax = 1000;
 
+/** Bound: a constant. */
 const scannedKinds: ReadonlySet<number> = new Set([
   messageKinds.joint,
   messageKinds.evidence,

@@ -43,6 +43,7 @@ interface ListParts {
  */
 export class MirrorList implements Service {
   readonly #parts: ListParts;
+  /** Bound: one row per mirror in the settings (at most 1000). */
   readonly #known = new Map<string, Known>();
   readonly #end = new AbortController();
   /** The last questions to the writers, and when there may be others. */

@@ -9,6 +9,7 @@ const offencesMax = 10_000;
 
 /** Counts every proven misdeed once, and logs it for the operator. */
 export class Offences {
+  /** Bound: `offencesMax` (10 000); the oldest is dropped. */
   readonly #counted = new Set<string>();
   readonly #to: { readonly network: Network; readonly log: Log; readonly metrics: Metrics };
 

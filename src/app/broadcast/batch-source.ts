@@ -239,11 +239,11 @@ class Question {
   readonly #isWaiting: boolean;
   readonly #servers: string[];
   readonly #count: number;
-  /** Server → why its last answer was none. */
+  /** Server → why its last answer was none. Bound: one call: one fault per configured server. */
   readonly faults = new Map<string, Fault>();
-  /** Server that has not answered yet → when it was asked. */
+  /** Server that has not answered yet → when it was asked. Bound: one call: one time per configured server. */
   readonly #asked = new Map<string, number>();
-  /** Servers that had the time to wait for news. */
+  /** Servers that had the time to wait for news. Bound: one call: one per configured server. */
   readonly #waited = new Set<string>();
   /** Since when all servers fail. */
   #failingMs: number | undefined;

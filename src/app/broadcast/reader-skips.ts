@@ -12,7 +12,7 @@ const confirmation = { attempts: 20, intervalMs: 500 } as const;
 export class ReaderSkips {
   readonly #pool: ServerPool;
   readonly #trust: EpochTrust;
-  /** Commit → leaf index → skip. */
+  /** Commit → leaf index → skip. Bound: the skips that a quorum certified; none unless execution has a bug. */
   readonly #byCommit = new Map<number, Map<number, SkipLeaf>>();
 
   constructor(pool: ServerPool, trust: EpochTrust) {

@@ -80,6 +80,7 @@ class HeardPieces {
   readonly #pieces: readonly SnapshotRef[];
   readonly #fetch: (ref: SnapshotRef) => Promise<Uint8Array>;
   readonly #isNeeded: (entry: SnapshotEntry) => boolean;
+  /** Bound: one call: the entries that a reader of the broadcast needs; it continues with them. */
   readonly #found: (readonly [number, readonly SnapshotEntry[]])[] = [];
 
   constructor(

@@ -72,7 +72,7 @@ export class Appender {
   #waiting = 0;
   /** The last call that failed, until the next call is made: it repeats this one if it has the same messages. */
   #failed: Unfinished | undefined;
-  /** What each error of this appender left undone. */
+  /** What each error of this appender left undone. Bound: weak: an entry goes with the error that the caller got. */
   readonly #leftBy = new WeakMap<object, Unfinished>();
 
   /**
@@ -218,7 +218,7 @@ function liarsAmong(writers: readonly string[]): number {
   return writers.length - quorumOf(writers.length);
 }
 
-/** Errors that every honest writer returns for the same record. */
+/** Errors that every honest writer returns for the same record. Bound: constant: four codes. */
 const finalCodes = new Set(["BAD_SIGNATURE", "WRONG_GROUP", "BAD_LENGTHS", "OLD_SEQUENCE"]);
 
 /**
@@ -248,6 +248,7 @@ async function appendOnce(
 class Votes {
   readonly #batch: Numbered;
   readonly #needed: number;
+  /** Bound: one batch: one per configured writer. */
   readonly #votes = new Map<string, number>();
   agreed: Place | "used" | undefined;
 

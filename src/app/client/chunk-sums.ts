@@ -3,6 +3,7 @@ import { limits } from "../../core/base/index.ts";
 
 /** Computes the SHA-256 of each chunk of a byte stream. */
 export class ChunkSums {
+  /** Bound: one call: 32 bytes per chunk of one blob, at most `blobBytesMax` / `blobChunkBytes` chunks. */
   readonly #sums: Buffer[] = [];
   #hash = createHash("sha256");
   #filled = 0;

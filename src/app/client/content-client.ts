@@ -24,7 +24,10 @@ export type ChunkedFile = Extract<Leaf, { kind: "file" }> & { readonly chunks: D
 /** Fetches content by digest from untrusted servers, and verifies it before it returns it. */
 export class ContentClient {
   protected readonly pool: ServerPool;
-  /** File → servers whose bytes do not match its chunk list. */
+  /**
+   * File → servers whose bytes do not match its chunk list. Bound: `doubtsKept` (64) files, each with at most the
+   * configured servers; the oldest is dropped, and a judgement removes its file.
+   */
   readonly #doubted = new Map<Digest, Set<string>>();
 
   constructor(options: PoolOptions) {

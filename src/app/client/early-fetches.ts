@@ -18,9 +18,15 @@ export class EarlyFetches {
   readonly #record: UpdateRecord;
   readonly #signer: Signer;
   readonly #stop = new AbortController();
-  /** Writer → whether it has fetched everything so far. */
+  /**
+   * Writer → whether it has fetched everything so far. Bound: one call: one per configured writer, each with a waiting
+   * request per large file.
+   */
   readonly #lanes: Map<string, Promise<boolean>>;
-  /** The files that are worth it. Their sizes are never the receiving writer's word: it could have any size signed. */
+  /**
+   * The files that are worth it. Their sizes are never the receiving writer's word: it could have any size signed.
+   * Bound: one call: one per new file of 4 MiB or more; constant.
+   */
   readonly #sizes = new Map<Digest, number>();
 
   constructor(of: {

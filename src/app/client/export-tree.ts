@@ -155,6 +155,7 @@ function refuseCollisions(paths: Iterable<string>): void {
 class Target {
   readonly #root: string;
   readonly #parts: string;
+  /** Bound: one call: the directories of the exported tree. */
   readonly #made = new Set<string>();
 
   constructor(root: string, parts: string) {

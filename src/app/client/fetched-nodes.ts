@@ -14,8 +14,12 @@ const readMax = 4096;
 /** Directory nodes fetched from untrusted servers. Each node is checked against its digest. */
 export class FetchedNodes {
   readonly #pool: ServerPool;
+  /**
+   * Bound: nodes fetched by one client; `smalti light` calls `trim` (50 000) before each request, and a program that
+   * keeps a client must call it too.
+   */
   readonly #nodes = new Map<Digest, Uint8Array>();
-  /** Some of the nodes, parsed. */
+  /** Some of the nodes, parsed. Bound: `readMax` (4096) nodes; cleared when full. */
   readonly #read = new Map<Digest, DirectoryNode>();
 
   constructor(pool: ServerPool) {

@@ -15,7 +15,7 @@ export interface HeldFile {
 
 /** Time for one byte, milliseconds. */
 const patienceMs = 5000;
-/** Errors which say that content is not on the disk. */
+/** Errors which say that content is not on the disk. Bound: constant: two codes. */
 const lossCodes: ReadonlySet<string> = new Set(["BLOB_MISSING", "BLOB_CORRUPT"]);
 
 /**

@@ -10,6 +10,7 @@ import {
 /** Returns the root of the tree that local leaves form, and adds its nodes to `nodes`. */
 export function rootOfLeaves(
   leaves: ReadonlyMap<string, { readonly leaf: Leaf }>,
+  /** Bound: one call: the nodes of one local tree. */
   nodes = new Map<Digest, Uint8Array>(),
 ): Digest | undefined {
   const store = new DirectoryStore(

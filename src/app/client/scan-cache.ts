@@ -34,8 +34,10 @@ const version = 4;
  */
 export class ScanCache {
   readonly #file: string;
+  /** Bound: one call: the rows of the last scan of one directory; constant. */
   readonly #known: Remembered;
   readonly #root: Digest | undefined;
+  /** Bound: one call: one row per local file. */
   readonly #seen = new Map<string, Row>();
   #id: string;
   #hasNews = false;

@@ -55,6 +55,7 @@ const aWhile = (ms: number): ConstructorParameters<typeof Avoided>[0] => ({
 });
 
 export interface PoolOptions {
+  /** Bound: the configured servers; constant. */
   readonly servers: readonly string[];
   readonly onLie?: (lie: Lie) => void;
   /** Milliseconds without a byte after which a request is given up. */
@@ -63,10 +64,13 @@ export interface PoolOptions {
 
 /** Untrusted servers, ranked by their behaviour so far. */
 export class ServerPool {
+  /** Bound: the configured servers; constant. */
   readonly servers: readonly string[];
   readonly patienceMs: number;
+  /** Bound: the newest `liesKept` (256). */
   readonly lies: Lie[] = [];
   readonly #onLie: (lie: Lie) => void;
+  /** Bound: the configured servers, and the liars remembered in the file. */
   readonly #liars = new Set<string>();
   readonly #failed = new Avoided(aWhile(failedMs));
   readonly #tooSlow = new Avoided(aWhile(patientMs));

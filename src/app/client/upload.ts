@@ -43,10 +43,15 @@ type Address = Pick<Target, "url" | "signal">;
 export class Upload {
   readonly #update: SignedUpdate;
   readonly #changes: Uint8Array;
+  /** Bound: one call: one per local file; constant. */
   readonly #files: ReadonlyMap<Digest, string>;
+  /** Bound: one call: one per changed large file; constant. */
   readonly #bases: ReadonlyMap<Digest, Digest>;
   readonly #onProgress: (progress: PublishProgress) => void;
-  /** Reusable buffers for batches: allocating one costs more than filling it. */
+  /**
+   * Reusable buffers for batches: allocating one costs more than filling it. Bound: one call: two buffers of 8 MiB,
+   * because two requests run at once.
+   */
   readonly #rooms: Buffer[] = [];
   doneBytes = 0;
 

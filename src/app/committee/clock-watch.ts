@@ -37,7 +37,7 @@ interface WatchParts {
 /** Compares the clocks of the writers, because the order's time follows them. It names a wrong clock, and sets none. */
 export class ClockWatch implements Service {
   readonly #of: WatchParts;
-  /** The clocks that are wrong, as of the last comparison. */
+  /** The clocks that are wrong, as of the last comparison. Bound: one per writer. */
   #wrong: readonly Deviation[] = [];
 
   constructor(of: WatchParts) {

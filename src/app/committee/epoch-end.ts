@@ -59,7 +59,10 @@ export class EpochEnd implements Service {
   /** Order time of the decision to end the epoch for which fresh keys were announced, milliseconds. */
   #announcedMs: number | undefined;
   #isErasing = false;
-  /** Servers that are being asked for hops, each once at a time, however often a peer greets. */
+  /**
+   * Servers that are being asked for hops, each once at a time, however often a peer greets. Bound: the other writers,
+   * each while a request to it runs.
+   */
   readonly #asked = new Set<string>();
   /** Hosts that said so lately. Strangers may claim anything, as often as they like. */
   readonly #told = new RecentActions(toldEveryMs, toldMax);

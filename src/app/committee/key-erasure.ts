@@ -86,7 +86,10 @@ async function updateSavedShares(owner: KeyOwner, sharings: readonly Sharings[])
   }
 }
 
-/** The erasure in progress in each directory. Two at once would write the same temporary file. */
+/**
+ * The erasure in progress in each directory. Two at once would write the same temporary file. Bound: one per host in
+ * the process; removed when the erasure ends.
+ */
 const running = new Map<string, Promise<unknown>>();
 
 /**

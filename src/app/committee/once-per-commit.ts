@@ -4,6 +4,7 @@
  */
 export class OncePerCommit {
   #commitIndex = -1;
+  /** Bound: one per share message that is due, for each embargo or key and shareholder; cleared at the next commit. */
   readonly #submitted = new Set<string>();
 
   /** Calls `submit` unless it succeeded for this `name` since the last commit. Returns whether the message is submitted. */

@@ -299,7 +299,7 @@ export function homeOf(directory: string, config?: Config): Home {
   };
 }
 
-/** Table of the file → the schemas of its settings. */
+/** Table of the file → the schemas of its settings. Bound: constant: the tables of a config file. */
 const tables: Tables = new Map(
   Object.entries(schema.entries).flatMap(([name, one]) =>
     one.type === "optional" && one.wrapped.type === "strict_object"

@@ -182,10 +182,13 @@ function checkTrees(
 
 class TreeCheck {
   readonly #archive: Archive;
+  /** Bound: one call: the directory nodes of kept heights; a `Set` holds 16.7 million. */
   readonly #whole = new Set<Digest>();
+  /** Bound: one call: the directory nodes of heights that are not kept; a `Set` holds 16.7 million. */
   readonly #forgotten = new Set<Digest>();
+  /** Bound: one call: one per kept file; a `Map` holds 16.7 million. */
   readonly files = new Map<Digest, number>();
-  /** Unreadable directory → the first height that has it. */
+  /** Unreadable directory → the first height that has it. Bound: one call: the damaged directories of one host. */
   readonly damaged = new Map<Digest, number>();
 
   readonly #holding: Holding;

@@ -57,7 +57,7 @@ export function headOf(server: Server, headers: readonly string[], date: string)
 interface Parts {
   readonly server: Server;
   readonly ready: ReadyAnswers;
-  /** The connections that Node's server does not have. */
+  /** The connections that Node's server does not have. Bound: open connections: `httpConnectionsMax`. */
   readonly bare: Set<Socket>;
   readonly handOver: (socket: Socket) => void;
 }

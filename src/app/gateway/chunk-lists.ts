@@ -8,6 +8,7 @@ const keptMax = 64;
 
 /** Computes the SHA-256 of each chunk of a large blob on request, once for all requests that arrive meanwhile. */
 export class ChunkLists {
+  /** Bound: `keptMax` (64) lists, the oldest is dropped; two are computed at once, and others wait (`fair-limiter`). */
   readonly #lists = new Map<Digest, Promise<Uint8Array>>();
   /** Few at once, because each reads a whole blob. */
   readonly #making = new FairLimiter(2);

@@ -110,7 +110,10 @@ interface Source {
  * parsed once for all heights, spellings of a URL, and names of this host.
  */
 class Packuments {
-  /** `undefined` for a file that is no packument. */
+  /**
+   * `undefined` for a file that is no packument. Bound: `keptMax` (64 Mi characters) of finished packuments, then
+   * cleared; one unfinished one per waiting request.
+   */
   readonly #kept = new Map<string, Promise<string | undefined>>();
   /** One at a time, because parsing takes many times the memory of the file. */
   readonly #making = new FairLimiter(1);

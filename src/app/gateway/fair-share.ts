@@ -5,6 +5,7 @@ import { limits } from "../../core/base/index.ts";
 import { type FairLimiter, FairScheduler } from "../pace/index.ts";
 import { originOf } from "./waiters.ts";
 
+/** Bound: one per HTTP server. */
 const schedulers = new WeakMap<Server, FairScheduler>();
 
 function schedulerOf({ server }: FastifyInstance): FairScheduler {
@@ -13,7 +14,10 @@ function schedulerOf({ server }: FastifyInstance): FairScheduler {
   return scheduler;
 }
 
-/** The admission of the last request of a connection, while that request waits. */
+/**
+ * The admission of the last request of a connection, while that request waits. Bound: one per connection whose request
+ * waits; dropped with the connection.
+ */
 const lastAdmissions = new WeakMap<Socket, Promise<void>>();
 
 /** Returns the client that a request is charged to: its IPv4 address or IPv6 /64, also behind a trusted proxy. */

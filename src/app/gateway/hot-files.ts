@@ -22,7 +22,10 @@ const bytesMax = { all: 16 * 1024 * 1024, each: 64 * 1024 };
 /** Memory of an answer besides its body and its URL. */
 const entryBytes = 2048;
 
-/** Fields of a request on which the answer for a file does not depend, unless the client asks for JSON. */
+/**
+ * Fields of a request on which the answer for a file does not depend, unless the client asks for JSON. Bound: constant:
+ * eleven names.
+ */
 const ordinary: ReadonlySet<string> = new Set([
   ...["accept", "accept-encoding", "accept-language", "cache-control"],
   ...["connection", "host", "pragma", "user-agent"],

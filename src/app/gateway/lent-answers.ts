@@ -49,7 +49,8 @@ const roomBytes = 8 * limits.blobChunkBytes;
 const spareMax = 4;
 /**
  * Buffers of answers that were sent. New ones for each would make V8 collect its whole heap again and again. They are
- * held weakly, so an idle host gives them back.
+ * held weakly, so an idle host gives them back. Bound: `spareMax` (4) buffers of 2 MiB, until the next full garbage
+ * collection.
  */
 const spare: WeakRef<Buffer>[] = [];
 

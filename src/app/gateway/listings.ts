@@ -26,6 +26,9 @@ export interface PageQuery {
 
 /** Lists directories in name order, page by page. Caches long listings by digest, so they are never stale. */
 export class Listings {
+  /**
+   * Bound: `keptMax` (500 000) entries of finished listings, then cleared; one unfinished listing per waiting request.
+   */
   readonly #made = new Map<Digest, Promise<readonly NamedEntry[]>>();
   /** One at a time, because each takes memory in proportion to its directory. */
   readonly #making = new FairLimiter(1);

@@ -33,6 +33,10 @@ interface Answer {
  * are taken, a new answer gets the place of a stalled one, first from the origin with the most answers.
  */
 export class Outflow {
+  /**
+   * Bound: `httpFlowsMax` places; for one more answer, one that stalled for 30 s is cut, otherwise the request gets
+   * 503.
+   */
   readonly #byOrigin = new Map<string, Set<Answer>>();
   readonly #most: number;
   readonly #now: () => number;

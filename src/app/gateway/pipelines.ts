@@ -11,6 +11,7 @@ interface Pipeline {
   readonly open: Set<ServerResponse>;
 }
 
+/** Bound: one per connection, with its unanswered requests; dropped with the connection. */
 const pipelines = new WeakMap<Socket, Pipeline>();
 
 function pipelineOf(socket: Socket): Pipeline {

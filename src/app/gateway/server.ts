@@ -8,7 +8,7 @@ import { boundPipelines, mayAnswerError } from "./pipelines.ts";
 import { refuse } from "./refuse.ts";
 import { normalTarget } from "./request-target.ts";
 
-/** Error codes by HTTP status, for errors that no handler answered. */
+/** Error codes by HTTP status, for errors that no handler answered. Bound: constant: five statuses. */
 const codes: ReadonlyMap<number, string> = new Map([
   [404, "NOT_FOUND"],
   [405, "NOT_ALLOWED"],

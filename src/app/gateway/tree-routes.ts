@@ -164,7 +164,10 @@ const keyLengthMax = 512;
 
 interface Call extends TreeExchange {
   readonly host: TreeHost;
-  /** Cached answers by height, wish for JSON, and decoded path. */
+  /**
+   * Cached answers by height, wish for JSON, and decoded path. Bound: `answersMax` (16 384) answers with keys of up to
+   * `keyLengthMax` (512); cleared when full.
+   */
   readonly answers: Map<string, FileAnswer>;
   readonly hot: HotFiles;
   /** Gets the bytes of a small file that is sent as a whole. */

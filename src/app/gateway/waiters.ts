@@ -33,7 +33,10 @@ export function originOf(ip: string): string {
  * other addresses nothing.
  */
 export class Waiters {
-  /** Origin → functions that end its waits, oldest first. */
+  /**
+   * Origin → functions that end its waits, oldest first. Bound: `httpWaitersMax` waiting requests of each kind; one
+   * more ends the oldest of the busiest origin.
+   */
   readonly #byOrigin = new Map<string, Set<() => void>>();
   readonly #most: number;
   #count = 0;

@@ -15,6 +15,7 @@ export interface Choice<Host> {
 export class InOrder<Host> implements Choice<Host> {
   readonly #hosts: readonly Host[];
   readonly #enough: number;
+  /** Bound: one question: one per host that is asked. */
   readonly #silent = new Set<Host>();
   #asked = 0;
   #due: number;
@@ -106,10 +107,14 @@ class Question<Host, T> {
   readonly #asking: Asking<Host, T>;
   readonly #later: NonNullable<Asking<Host, T>["later"]>;
   readonly #stop = new AbortController();
+  /** Bound: one question: one per host that is asked. */
   readonly #answers = new Map<Host, T>();
+  /** Bound: one question: one per host that is asked. */
   readonly #errors = new Map<Host, unknown>();
+  /** Bound: one question: one per host that is asked. */
   readonly #waiting = new Set<Host>();
   /** Functions that cancel the pending timers. */
+  /** Bound: one per request in flight. */
   readonly #timers: (() => void)[] = [];
   #isOver = false;
   #resolve: (asked: Asked<Host, T>) => void = () => undefined;

@@ -8,6 +8,7 @@ const hostsMax = 256;
  * hosts start together, and twice as long after each further one in a row.
  */
 export class Avoided {
+  /** Bound: `hostsMax` (256) hosts; the oldest is forgotten. */
   readonly #rows = new Map<string, { readonly restMs: number; readonly untilMs: number }>();
   readonly #firstMs: number;
   readonly #longestMs: number;

@@ -29,7 +29,10 @@ export interface Question {
  */
 const kept = { keepAlive: true, timeout: 59_999 };
 const keptOutside = { ...kept, lookup: outsideOnly(withinNetwork) };
-/** Connections that were not checked are never used for requests that must stay outside private networks. */
+/**
+ * Connections that were not checked are never used for requests that must stay outside private networks. Bound: Node's
+ * pools of open connections: one set per server; idle ones close after 60 s.
+ */
 const agents = { any: new OneBufferAgent(kept), outside: new OneBufferAgent(keptOutside) };
 let secureAgents: { readonly any: SecureAgent; readonly outside: SecureAgent } | undefined;
 

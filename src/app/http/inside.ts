@@ -1,7 +1,10 @@
 import { lookup as resolve } from "node:dns";
 import { BlockList, isIP, type LookupFunction } from "node:net";
 
-/** Addresses that are not globally reachable (RFC 6890), and IPv6 ranges that embed IPv4 addresses. */
+/**
+ * Addresses that are not globally reachable (RFC 6890), and IPv6 ranges that embed IPv4 addresses. Bound: constant: 17
+ * networks.
+ */
 const inside = new BlockList();
 for (const [network, bits] of [
   ["0.0.0.0", 8],

@@ -1,6 +1,9 @@
 import { unescape as unescaped } from "node:querystring";
 
-/** Address with a slash at its end → the header with the login that the user gave for it. */
+/**
+ * Address with a slash at its end → the header with the login that the user gave for it. Bound: the addresses with a
+ * password on the command line.
+ */
 const logins = new Map<string, { readonly authorization: string }>();
 
 /**

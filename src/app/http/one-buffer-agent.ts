@@ -7,7 +7,10 @@ import { createConnection, type NetConnectOpts, type Socket } from "node:net";
  */
 const readBytes = { usual: 64 * 1024, bulk: 1024 * 1024 };
 let shared: Buffer | undefined;
-/** Connection → number of its bytes up to which they surely belong to such a body. */
+/**
+ * Connection → number of its bytes up to which they surely belong to such a body. Bound: one number per open
+ * connection.
+ */
 const bodyEnds = new WeakMap<Socket, number>();
 
 /** The part of the shared buffer into which a connection reads next. */

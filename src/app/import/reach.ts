@@ -18,6 +18,7 @@ function placeOf({ hostname, port, protocol }: URL | buildConnector.Options): st
 export class Reach {
   readonly url: string;
   readonly #login: Login | undefined;
+  /** Bound: one call: the places in one `[[import]]` setting; constant. */
   readonly #named: ReadonlySet<string>;
 
   /** `also`: other places within this network to which the source may lead. */

@@ -46,7 +46,10 @@ export interface Answer extends Dispatcher.ResponseData {
 /** Sends requests to an archive, through the proxies of the environment, and follows redirects. */
 export class Requests {
   readonly #reach: Reach;
-  /** Proxy → its connections; `""` for direct ones. */
+  /**
+   * Proxy → its connections; `""` for direct ones. Bound: one import or check: one for each proxy in the environment,
+   * and one without; constant.
+   */
   readonly #dispatchers = new Map<string, Dispatcher>();
 
   constructor(reach: Reach) {

@@ -69,6 +69,7 @@ const answersKept = 64;
 
 /** Memoises `ask` for the most recent names. */
 export function remembered<T>(ask: (name: string) => Promise<T>): (name: string) => Promise<T> {
+  /** Bound: one check: `answersKept` (64) answers; the oldest is dropped. */
   const asked = new Map<string, Promise<T>>();
   return (name) => {
     const found = asked.get(name) ?? ask(name);

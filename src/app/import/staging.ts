@@ -36,7 +36,9 @@ const identityOf = ({ ino, size, mtimeMs, ctimeMs }: Stats): string =>
  */
 export class Staging {
   readonly #directory: string;
+  /** Bound: one call: one per staged file; saving omits those that the source no longer has. */
   readonly #validators: Map<string, Kept>;
+  /** Bound: one call: the paths that one source lists (HTTP: `changesMax`; apt, git: what fits their index). */
   readonly #kept = new Set<string>();
   #parts = 0;
 

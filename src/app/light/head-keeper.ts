@@ -17,6 +17,7 @@ export class HeadKeeper {
   readonly #client: MirrorClient;
   readonly #maxAgeS: number;
   readonly #clock: Pick<WritersClock, "nowMs">;
+  /** Bound: `pinnedMax` (256) heights, cleared when full, besides heights that are being fetched. */
   readonly #pinned = new Map<number, VerifiedHead>();
   #head: VerifiedHead | undefined;
   #atMs = Number.NEGATIVE_INFINITY;

@@ -37,8 +37,11 @@ const proveEveryMs = 10_000;
 export class Liars {
   readonly #file: string;
   readonly #trust: Trust;
+  /** Bound: the configured servers; constant. */
   readonly #servers: readonly string[];
+  /** Bound: one row per configured server, and the rows in the file from the last 7 days. */
   readonly #rows = new Map<string, LiarRow>();
+  /** Bound: one time per configured server. */
   readonly #provedMs = new Map<string, number>();
   #saving: Promise<void> = Promise.resolve();
 

@@ -14,7 +14,10 @@ const nodesMax = 50_000;
 /** Cached paths with the digest of their content, and cached files. */
 const pathsMax = 50_000;
 
-/** Number of paths requested in a tree → number of its directory nodes to prefetch then, at most. */
+/**
+ * Number of paths requested in a tree → number of its directory nodes to prefetch then, at most. Bound: constant: two
+ * entries.
+ */
 const foreseen: ReadonlyMap<number, number> = new Map([
   [2, 500],
   [4, 5000],
@@ -31,11 +34,16 @@ export class LightHost implements TreeHost {
   readonly #client: MirrorClient;
   readonly #heads: HeadKeeper;
   readonly #spool: string;
+  /** Bound: `pathsMax` (50 000) files; the least recently used is dropped. */
   readonly #files = new Map<Digest, { readonly file: File; readonly url: string }>();
+  /** Bound: `pathsMax` (50 000) paths; cleared when full. */
   readonly #seen = new Map<string, Seen>();
-  /** Height and tree → number of paths whose directories were fetched one by one. */
+  /**
+   * Height and tree → number of paths whose directories were fetched one by one. Bound: 1000 pairs of height and tree;
+   * cleared when full.
+   */
   readonly #brought = new Map<string, number>();
-  /** Requests for which the directories on the path were fetched already. */
+  /** Requests for which the directories on the path were fetched already. Bound: weak: one per request in progress. */
   readonly #asked = new WeakSet<FastifyRequest>();
 
   constructor(options: {

@@ -71,8 +71,12 @@ export class HostLoop<
   readonly #synced: (seconds: number) => void;
   readonly #onFatal: (error: unknown) => Promise<void>;
   readonly #inbox = new Inbox<Input>();
-  /** Queued inputs whose callers wait for the sync. */
+  /**
+   * Queued inputs whose callers wait for the sync. Bound: one per HTTP request that waits for a sync; removed after its
+   * turn, or when the loop stops.
+   */
   readonly #awaited = new Map<Input, (isDurable: boolean) => void>();
+  /** Bound: `deferredMax` (1024) effects for `deferMs` (20 ms), then they are written. */
   #deferred = new StepBuilder<HostRecord, Effect>();
   #cancelDeferred: (() => void) | undefined;
   #cancelWake: (() => void) | undefined;

@@ -9,6 +9,10 @@ const turnMax = { own: 512, peer: 64 };
 
 /** A FIFO queue. `#at` is the index of the next input. */
 class Line<Input extends LoopInput> {
+  /**
+   * Bound: per peer: `peerInboxBytesMax`, then the host stops reading its socket. The host's own inputs have no limit,
+   * but each turn takes 512.
+   */
   #inputs: Input[] = [];
   #at = 0;
   bytes = 0;
@@ -42,6 +46,7 @@ class Line<Input extends LoopInput> {
  */
 export class Inbox<Input extends LoopInput> {
   readonly #own = new Line<Input>();
+  /** Bound: one queue per writer; it stays when the link is gone. */
   readonly #peers = new Map<Author, Line<Input>>();
 
   get isEmpty(): boolean {

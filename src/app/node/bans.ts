@@ -7,6 +7,7 @@ const forgottenMs = 3_600_000;
 
 /** Decides how long a misbehaving peer is refused: each ban is twice as long as the last, up to a bound. */
 export class Bans {
+  /** Bound: one per writer. */
   readonly #last = new Map<Author, { readonly forMs: number; readonly endMs: number }>();
 
   /** Records a ban. Returns its length, milliseconds. */

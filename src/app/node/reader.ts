@@ -32,6 +32,7 @@ export class Reader implements ReaderRole, Service {
   readonly #here: Here;
   readonly #machine: FollowerHost;
   readonly #shared: SharedEffects;
+  /** Bound: the configured sources; constant. */
   readonly #sources: readonly string[];
   readonly #broadcast: Broadcast;
   readonly #asker: NewsAsker;
@@ -39,20 +40,29 @@ export class Reader implements ReaderRole, Service {
   readonly #newest: Network;
   readonly #reach: Reach | undefined;
   readonly #moveOn: () => void;
-  /** Groups that split from the followed one → their members and identity, as text. */
+  /**
+   * Groups that split from the followed one → their members and identity, as text. Bound: one per founded group, at
+   * most the committee size: each group needs an honest member, which joins only one.
+   */
   readonly #splits = new Map<string, string>();
   readonly #opinions: SourceOpinions;
   readonly #loop: HostLoop<FollowerInput, FollowerEffect>;
-  /** Source → resolves once its answer is processed. */
+  /**
+   * Source → resolves once its answer is processed. Bound: the *f* + 1 sources that are asked at once; an answer is
+   * removed once it is processed.
+   */
   readonly #taking = new Map<string, (taken: Result<void>) => void>();
   #upstream: string | undefined;
   /** Whether the machine has started. Other hosts may announce news before that. */
   #isStarted = false;
   /** Whether requests for news pause, because a snapshot may bring this host further. */
   isPaused = false;
-  /** Configured sources that no longer have the batches that this host needs next. */
+  /**
+   * Configured sources that no longer have the batches that this host needs next. Bound: the configured sources;
+   * cleared by the next answer with news.
+   */
   readonly #withoutHistory = new Set<string>();
-  /** Configured sources that had nothing newer. */
+  /** Configured sources that had nothing newer. Bound: the configured sources. */
   readonly #saidNothing = new Set<string>();
   #problem: string | undefined;
   #halted: string | undefined;

@@ -65,8 +65,12 @@ export class Writer implements WriterRole, DeskWriter, Service {
   } as const;
   readonly #updates: HeldUpdates;
   readonly #witness: Witness;
-  /** Callers that wait for signed opinions or for a plan to split, answered in order. */
+  /**
+   * Callers that wait for signed opinions or for a plan to split, answered in order. Bound: one request for signed
+   * opinions, because later ones wait for the same answer; answered in the next turn.
+   */
   readonly #signing: ((statements: readonly SignedStatement[]) => void)[] = [];
+  /** Bound: requests of the operator; answered in the next turn. */
   readonly #proposing: ((plan: Result<SplitPlan>) => void)[] = [];
   readonly events: EventEmitter<WriterEvents> = new EventEmitter();
 

@@ -10,7 +10,11 @@ const waitingDefault = 1024;
 export class FairLimiter {
   readonly #slots: number;
   readonly #waitingMax: number;
-  /** Client → its waiting tasks, oldest first. The first client is next, and no queue is empty. */
+  /**
+   * Client → its waiting tasks, oldest first. The first client is next, and no queue is empty. Bound: `waitingMax`
+   * (1024) tasks per client and kind of work; further ones get 503. Pieces of bulk responses: one per response, which
+   * `httpFlowsMax` bounds.
+   */
   readonly #queues = new Map<string, (() => void)[]>();
   #running = 0;
 

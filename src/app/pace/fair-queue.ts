@@ -12,7 +12,7 @@ interface Line {
  */
 export class FairQueue<Cause> {
   readonly #sizeMax: number;
-  /** Causes with running tasks. */
+  /** Causes with running tasks. Bound: publishers whose content is being fetched; removed when nothing waits. */
   readonly #lines = new Map<Cause, Line>();
 
   constructor(sizeMax: number) {

@@ -17,9 +17,15 @@ const negligibleMs = 0.1;
 export class FairScheduler {
   readonly #waitingMax: number;
   readonly #now: () => number;
-  /** Client → its waiting tasks, oldest first. No queue is empty. */
+  /**
+   * Client → its waiting tasks, oldest first. No queue is empty. Bound: one new request per connection and
+   * `httpQueuedPerClientMax` per client; further ones get 503. One task for each request in progress.
+   */
   readonly #queues = new Map<string, (() => void)[]>();
-  /** Client → the time that its queued tasks took recently, milliseconds. */
+  /**
+   * Client → the time that its queued tasks took recently, milliseconds. Bound: clients that had to wait in the last
+   * seconds: an entry halves each second and is dropped below 0.1 ms.
+   */
   readonly #usage = new Map<string, number>();
   #decayedAtMs: number;
   /** When the first task of this loop iteration ran without waiting. */

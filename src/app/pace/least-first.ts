@@ -9,6 +9,7 @@ interface Waiting {
  */
 export class LeastFirst {
   readonly #most: number;
+  /** Bound: the streams of messages, which `httpWaitersMax` bounds. */
   readonly #waiting: Waiting[] = [];
   #running = 0;
 

@@ -14,6 +14,7 @@ export class BusyError extends Error {
 export class Limiter {
   readonly #most: number;
   readonly #waitingMax: number;
+  /** Bound: `waitingMax` (1024) per place; further tasks get 503. */
   readonly #waiting: (() => void)[] = [];
   #running = 0;
 

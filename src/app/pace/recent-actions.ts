@@ -2,7 +2,11 @@
 export class RecentActions {
   readonly #forMs: number;
   readonly #most: number;
-  /** Cause → action → when it was done. */
+  /**
+   * Cause → action → when it was done. Bound: set by the owner: for 10 s, 64 changes of each administrator
+   * (`epoch-desk`) and 64 signatures of each publisher (`approval-desk`); further ones get 503; `sourcesMax` (1024)
+   * questions for 10 s (`source-keys`).
+   */
   readonly #done = new Map<string, Map<string, number>>();
 
   /** `most`: actions remembered for each cause. The caller bounds the causes. */

@@ -1,6 +1,7 @@
 /** A budget that causes share: one limit for each of them (`own`), and one for all together. */
 export class SharedRoom<Cause> {
   readonly #max: { readonly own: number; readonly all: number };
+  /** Bound: publishers whose lists are being received; removed when that ends. */
   readonly #taken = new Map<Cause, number>();
   #all = 0;
 

@@ -11,7 +11,9 @@ export interface Service {
 
 /** Services that start and stop together: those of a host, or of one of its epochs. */
 export class Supervisor {
+  /** Bound: a dozen: the parts of a host, or of one epoch. */
   readonly #services: Service[] = [];
+  /** Bound: as many as `#services`. */
   readonly #started: Service[] = [];
   readonly #end = new AbortController();
 

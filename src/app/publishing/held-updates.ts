@@ -28,8 +28,9 @@ interface HeldParts {
 /** Fetches the content of accepted updates, so that this writer can say in the order that it holds them. */
 export class HeldUpdates {
   readonly #of: HeldParts;
+  /** Bound: `pendingUpdatesMax`, and updates in the own queue; removed when the update is finished. */
   readonly #held = new Set<Digest>();
-  /** Updates whose content is being fetched. */
+  /** Updates whose content is being fetched. Bound: one per pending update; removed when it is held or finished. */
   readonly #holding = new Set<Digest>();
   readonly #inLine = new FairQueue<PublicKey>(broughtBytesMax);
 

@@ -56,9 +56,16 @@ export interface DeskParts {
 export class Desk {
   readonly #verifier: Verifier;
   readonly #now: () => DeskParts;
+  /**
+   * Bound: `openMax` (256) places together with `#ordered`, one more per 16 384 blobs; the publisher with the most
+   * places loses one.
+   */
   readonly #open = new Map<Digest, Open>();
   readonly #received = new SharedRoom<PublicKey>(receivedMax);
-  /** Submitted updates that are not in the order yet. */
+  /**
+   * Submitted updates that are not in the order yet. Bound: `openMax` places together with `#open`; removed once
+   * ordered; if all updates wait for the order, further ones get 503.
+   */
   readonly #ordered = new Map<Digest, Open>();
 
   /** `now` returns the parts in the present epoch. */

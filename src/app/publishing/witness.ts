@@ -23,14 +23,21 @@ const reportsMax = 1024;
  * host's `[[import]]` settings, so a publisher cannot send it anywhere else.
  */
 export class Witness {
+  /** Bound: the `[[import]]` settings; constant. */
   readonly #imports: Config["import"];
   readonly #blobs: BlobStore;
   /** Directory for the files of checks, used by nothing else. */
   readonly #work: string;
   readonly #log: Log;
+  /**
+   * Bound: one per pending update of a configured import, up to `broughtBytesMax` of lists per publisher; ends with the
+   * update.
+   */
   readonly #running = new Map<Digest, Promise<boolean>>();
+  /** Bound: `reportsMax` (1024) updates; the oldest is dropped. */
   readonly #reports = new Map<Digest, WitnessReport>();
   readonly #stop = new AbortController();
+  /** Bound: one per check in `#running` beyond `looksAtOnce` (4). */
   readonly #waiting: (() => void)[] = [];
   #looking = 0;
   #tidied: Promise<void> | undefined;

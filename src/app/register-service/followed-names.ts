@@ -9,7 +9,10 @@ const followedForMs = 1000;
  * new height is not served here.
  */
 export class FollowedNames {
-  /** One entry for each name in `[http] names`: the caller refuses all others. */
+  /**
+   * One entry for each name in `[http] names`: the caller refuses all others. Bound: the names in `[http] names`; never
+   * removed.
+   */
   readonly #known = new Map<string, { atMs: number; height: Promise<number | undefined> }>();
   readonly #read: (name: string) => Promise<RegisterRecord | undefined>;
 

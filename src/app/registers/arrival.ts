@@ -40,6 +40,7 @@ export class Arrival {
   readonly #way: RegisterWay;
   readonly #nowMs: () => number;
   readonly #stop = new AbortController();
+  /** Bound: two: the previous committee and the present one. */
   readonly #circles: Circle[] = [];
   /** Whether a committee was lost since the epoch in question. */
   readonly #isLost: boolean;

@@ -42,7 +42,10 @@ export interface Answered<T> extends Question {
 /** The epoch of the question is over. The question is repeated in the next one. */
 class EpochOver extends Error {}
 
-/** Temporary faults: a server is starting, or enters an epoch a moment before or after the others. */
+/**
+ * Temporary faults: a server is starting, or enters an epoch a moment before or after the others. Bound: constant:
+ * seven codes.
+ */
 const passing: ReadonlySet<string> = new Set([
   ...["BEHIND", "OTHER_EPOCH", "NOT_A_WRITER", "NOT_READY", "BUSY", "STOPPED", "HTTP"],
 ]);
@@ -171,6 +174,7 @@ export class Asker {
   }
 }
 
+/** Bound: weak: one quorum system per committee in use. */
 const systems = new WeakMap<Network, QuorumSystem>();
 
 /** Returns the quorum system of n − f − c writers. Any two quorums share an honest one. */

@@ -45,6 +45,10 @@ export function decodeRequests(wire: Uint8Array): ReturnType<typeof read<readonl
 /** Sends requests to one server: one at a time under low load, many together under high load. */
 export class Batches {
   readonly #post: (body: Uint8Array, isMany: boolean) => Promise<Uint8Array>;
+  /**
+   * Bound: this program's requests to one writer; each leaves with its answer, with its time-out, or once a quorum
+   * answered without it.
+   */
   #waiting: Asked[] = [];
   #running = 0;
 

@@ -1,5 +1,6 @@
 /** Requests that wait until a register changes. */
 export class Changes {
+  /** Bound: one per request that waits for a change; `waiters.ts` of the gateway bounds these. */
   readonly #waiting = new Map<string, Set<() => void>>();
 
   notify(name: string): void {

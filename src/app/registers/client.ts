@@ -80,6 +80,7 @@ const attemptsMax = 32;
 export class RegisterClient {
   readonly #asker: Asker;
   readonly #verifier: Verifier;
+  /** Bound: `rememberedMax` (4096) names; the least recently used is dropped. */
   readonly #seen = new Map<string, RegisterRecord>();
 
   /**
@@ -333,6 +334,7 @@ export async function togetherBy<T extends Pick<ReadRegister, "record">>(
  * those of several attempts may make a quorum.
  */
 class Consents {
+  /** Bound: one write: two proposals for each of its attempts (`attemptsMax`), each with a vote per writer. */
   readonly #votes = new Map<string, Map<number, Uint8Array>>();
 
   /** Consents to a proposal in an epoch: server → signature. */
@@ -350,7 +352,7 @@ class Reasons {
   readonly #known: Timestamp;
   /** The latest record that was shown. */
   record: RegisterRecord | undefined;
-  /** Earlier proposals of the same client. */
+  /** Earlier proposals of the same client. Bound: one request: one proposal per refusing writer. */
   readonly open: Proposal[] = [];
 
   constructor(proposal: Proposal, known: Timestamp) {

@@ -8,7 +8,10 @@ export class Commits {
   readonly #store: Pick<StateStore, "flushed">;
   #running: Promise<void> = Promise.resolve();
   #next: Promise<void> | undefined;
-  /** Name → sync that makes its last write durable. */
+  /**
+   * Name → sync that makes its last write durable. Bound: names that are being written to disk, at most one per running
+   * request.
+   */
   readonly #fresh = new Map<string, Promise<void>>();
 
   constructor(store: Pick<StateStore, "flushed">) {

@@ -23,7 +23,10 @@ export function later(ms: number, run: () => void): () => void {
 /** Reaches the writers' registers over HTTP. */
 export class HttpWay implements RegisterWay {
   readonly #trust: EpochTrust;
-  /** Base URL → requests to that server, which are sent together while it is busy. */
+  /**
+   * Base URL → requests to that server, which are sent together while it is busy. Bound: one queue per writer that was
+   * ever asked.
+   */
   readonly #batches = new Map<string, Batches>();
   readonly later = later;
   readonly #guides: readonly string[];

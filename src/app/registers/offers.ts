@@ -21,7 +21,9 @@ const remembered = 4 * limits.registersListedMax;
 export class Offers {
   readonly #store: StateStore;
   readonly #f: number;
+  /** Bound: `remembered` (16 384) offers; then they become `#old`. */
   #young = new Map<string, Offer>();
+  /** Bound: the previous generation of `#young`, which the next one replaces. */
   #old = new Map<string, Offer>();
 
   /** `f`: number of members that may lie. */

@@ -50,6 +50,7 @@ const keptShape: Shape<Kept> = (value, what) => {
 export class Periods {
   readonly #store: StateStore;
   readonly #self: PublicKey;
+  /** Bound: at most one per two epochs of the group. */
   #runs: readonly { readonly since: number; readonly until: number }[] = [];
   /** As in the store. Every request looks at it. */
   #kept: Kept | undefined;

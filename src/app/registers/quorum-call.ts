@@ -79,4 +79,5 @@ function codeOf(errors: readonly unknown[]): string {
   return isTelling ? only : "NO_QUORUM";
 }
 
+/** Bound: constant: three codes. */
 const telling: ReadonlySet<string> = new Set(["NOT_PERMITTED", "OVER_QUOTA", "BAD_SIGNATURE"]);

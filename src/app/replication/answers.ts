@@ -10,6 +10,7 @@ const waitingMax = 4;
 /** Answers the questions of each peer one at a time, in order of arrival. */
 export class Answers {
   readonly #answer: (question: Question) => Promise<void>;
+  /** Bound: `waitingMax` (4) requests per peer; further ones are dropped, and the peer repeats them. */
   readonly #waiting = new Map<Author, Question[]>();
 
   /** `answer` never rejects. */

@@ -45,7 +45,7 @@ class Arriving {
   readonly claim: string;
   /** Resolves when the latest attempt to store the whole blob has ended. */
   storing: Promise<unknown> | undefined;
-  /** Sources that failed to send the rest. */
+  /** Sources that failed to send the rest. Bound: one blob of `#known`: the sources. */
   readonly failed = new Set<string>();
   readonly #isHere: boolean[];
 
@@ -106,8 +106,11 @@ class Arriving {
 export class ArrivingBlobs {
   readonly #blobs: BlobStore;
   readonly #reach: Reach | undefined;
-  /** Blob and list of chunks → what will be known. */
+  /** Blob and list of chunks → what will be known. Bound: large blobs whose lists of chunks are being fetched. */
   readonly #opening = new Map<string, Promise<Arriving>>();
+  /**
+   * Bound: `remembered`: blobs of 2 million chunks together, 32 bytes for each; removed after ten minutes without use.
+   */
   readonly #known = new LRUCache<Digest, Arriving>({
     maxSize: remembered.chunks,
     sizeCalculation: ({ count }) => count,
@@ -115,7 +118,10 @@ export class ArrivingBlobs {
     ttlAutopurge: true,
     updateAgeOnGet: true,
   });
-  /** Sources whose list of a blob's chunks was not the one that the publisher named. */
+  /**
+   * Sources whose list of a blob's chunks was not the one that the publisher named. Bound: `untrueMax` (1024) blobs,
+   * each with the few sources whose lists were wrong; the oldest makes room.
+   */
   readonly #untrue = new Map<string, ReadonlySet<string>>();
 
   constructor(blobs: BlobStore, reach?: Reach) {

@@ -21,8 +21,12 @@ const completeKept = 1024;
 export class ContentFetcher {
   readonly #blobs: BlobStore;
   readonly #fetcher: BlobFetcher;
+  /**
+   * Bound: lists of pending updates (`broughtBytesMax` per publisher at once) and of published ones; ends when nobody
+   * needs it.
+   */
   readonly #running = new Map<Digest, Promise<EncodedChanges | undefined>>();
-  /** Change lists whose content was complete. */
+  /** Change lists whose content was complete. Bound: `completeKept` (1024) change lists; the oldest is dropped. */
   readonly #complete = new Set<Digest>();
   readonly lists: ChangeLists;
   /** Large blobs that arrive in parts. Others can fetch these parts already. */

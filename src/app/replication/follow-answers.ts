@@ -13,7 +13,10 @@ interface Made {
 /** Makes and caches the answers to followers. Most of them wait at the same few positions and share an answer. */
 export class FollowAnswers {
   readonly #batches: Pick<BatchArchive, "tip" | "range" | "protocolAt">;
-  /** By the follower's position and this host's, the one requested last at the end. */
+  /**
+   * By the follower's position and this host's, the one requested last at the end. Bound: `kept` (4) answers; the least
+   * recently used is dropped.
+   */
   readonly #made = new Map<string, Made>();
 
   /** Bounds what followers at many different positions make this host read at the same time. */

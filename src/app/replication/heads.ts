@@ -14,7 +14,10 @@ export class Heads {
   #leaseS = 0;
   /** Height up to which all content is stored here. */
   #complete: number;
-  /** Checkpoints newer than the served one, oldest first. */
+  /**
+   * Checkpoints newer than the served one, oldest first. Bound: `incompleteMax` (1000) checkpoints; the oldest is
+   * dropped, and so are all whose content is complete.
+   */
   #incomplete: CertifiedHead[] = [];
 
   /** `kept` are the stored checkpoints, newest first. All content up to height `complete` is stored. */

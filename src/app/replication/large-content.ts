@@ -37,9 +37,15 @@ export class LargeContent {
   readonly #onBytes: (source: string, bytes: number) => void;
   readonly #signal: AbortSignal;
   readonly #reach: Reach | undefined;
-  /** Transfers in progress. */
+  /**
+   * Transfers in progress. Bound: two per update that is being fetched or completed (`twoAtOnce`); ends with the
+   * transfer.
+   */
   readonly #coming = new Map<Digest, Promise<void>>();
-  /** Blob and source → transfer for an update that is not ordered yet. */
+  /**
+   * Blob and source → transfer for an update that is not ordered yet. Bound: `fetchedMax` (8) of
+   * `app/publishing/fetch-desk.ts`; ends with the transfer.
+   */
   readonly #early = new Map<string, Promise<void>>();
 
   constructor(options: {

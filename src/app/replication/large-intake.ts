@@ -14,6 +14,7 @@ const kept = { bytes: 8 * 1024 * 1024, ms: 600_000 };
 export class LargeIntake {
   readonly #blobs: Pick<BlobStore, "putLarge">;
   readonly #hasFollowers: () => boolean;
+  /** Bound: `kept`: 8 MiB, the least recently used list is dropped; each is removed after ten minutes. */
   readonly #lists = new LRUCache<Digest, Uint8Array>({
     maxSize: kept.bytes,
     sizeCalculation: ({ length }) => length,

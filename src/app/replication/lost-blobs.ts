@@ -12,6 +12,7 @@ interface Lost {
 
 /** Fetches blobs from other hosts that a client requested and the disk lost, or never had. */
 export class LostBlobs {
+  /** Bound: `fetchingMax` (64); a later request for another blob starts its fetch again. */
   readonly #fetching = new Set<Digest>();
   readonly #fetch: (blob: Lost, isWanted: () => boolean) => Promise<void>;
 

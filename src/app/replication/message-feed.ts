@@ -52,11 +52,18 @@ export class MessageFeed {
   readonly #store: Pick<HostStore, "batches" | "past">;
   readonly #archive: Archive;
   readonly #news: Signal;
-  /** Batches that are accepted and not executed yet. */
+  /**
+   * Batches that are accepted and not executed yet. Bound: the batches in the executor: 256 or 32 MiB, and one more;
+   * execution removes them.
+   */
   readonly #accepted = new Map<number, AcceptedBatch>();
+  /** Bound: `recentBytesMax` (16 MiB) of messages, and 1 KiB per commit; the oldest are dropped. */
   #recent: Piece[] = [];
   #recentBytes = 0;
-  /** Client and number → identity of the record, the newest ones. */
+  /**
+   * Client and number → identity of the record, the newest ones. Bound: `recordsKept` (4096) identities of numbered
+   * records; the oldest is dropped.
+   */
   readonly #records = new Map<string, Digest>();
   /** Anybody may ask for any record: one batch is read at a time. */
   readonly #reading = new Limiter(1);

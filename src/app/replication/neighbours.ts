@@ -61,6 +61,7 @@ export class Neighbours {
   readonly #log: Log;
   readonly #gossip: Gossip;
   readonly #offer: MirrorOffer;
+  /** Bound: the other writers of the present epoch. */
   #anchors: ReturnType<GossipHost["anchors"]> = [];
   #member: Network["writers"][number] | undefined;
   /** Whether all writers have private addresses. Then the readers may have private ones too. */

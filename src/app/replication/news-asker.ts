@@ -52,6 +52,7 @@ export class NewsAsker {
   readonly #name: string | undefined;
   readonly #reach: Reach | undefined;
   readonly #stop = new AbortController();
+  /** Bound: requests for news: *f* + 1, at most twice that, and one per announcement; each ends by its time-out. */
   readonly #asking = new Set<Promise<void>>();
   #timer: NodeJS.Timeout | undefined;
 

@@ -33,6 +33,7 @@ export class Offers {
   readonly #arriving: Pick<ArrivingBlobs, "has">;
   readonly #copies: number;
   readonly #liftsWhenWhole: boolean;
+  /** Bound: `keptMax` (8) updates; the least recently used is dropped. */
   readonly #offered = new Map<Digest, Promise<Offered | undefined>>();
   readonly #reading = new Limiter(2);
 

@@ -24,8 +24,12 @@ export class PastFetcher {
   readonly #log: Log;
   readonly #stop = new AbortController();
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
-  /** Sources that were asked for the next batches, and those of them that dropped these. */
+  /**
+   * Sources that were asked for the next batches, and those of them that dropped these. Bound: the sources; cleared by
+   * each useful answer.
+   */
   readonly #asked = new Set<string>();
+  /** Bound: the sources; cleared by each useful answer. */
   readonly #without = new Set<string>();
 
   constructor(parts: {

@@ -7,6 +7,7 @@ const lastWaitMs = 20;
 
 /** Wakes all tasks that wait for news. */
 export class Signal {
+  /** Bound: one per waiting request (`httpWaitersMax` of each kind) and per own task that retries; news wakes all. */
   #waiters = new Set<() => void>();
   #isClosed = false;
 

@@ -52,7 +52,7 @@ export class SnapshotFetcher {
   readonly #signal: AbortSignal;
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
   readonly #late = new Avoided({ firstMs: lateMs, longestMs: lateMs });
-  /** Servers that sent bytes with another digest than the requested one. */
+  /** Servers that sent bytes with another digest than the requested one. Bound: one transfer: the sources. */
   readonly #liars = new Set<string>();
   /** When the last piece arrived or was found on the disk. */
   #lastMs = 0;

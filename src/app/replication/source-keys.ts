@@ -14,6 +14,7 @@ export class SourceKeys {
   readonly #reach: Reach | undefined;
   /**
    * Keys that sources outside the committee claim. A source that lies about its key gains no more than a stranger has.
+   * Bound: `sourcesMax` (1024); the oldest makes room.
    */
   readonly #keys = new Map<string, PublicKey>();
   readonly #asked = new RecentActions(learnAgainMs, sourcesMax);

@@ -13,6 +13,7 @@ const unasked = {
 export class SourceOpinions {
   readonly #sources: readonly string[];
   readonly #isConvicted: (source: string) => boolean;
+  /** Bound: one per configured source. */
   readonly #said = new Map<string, Omit<OpinionRow, "by" | "about">>();
 
   constructor(sources: readonly string[], isConvicted: (source: string) => boolean) {

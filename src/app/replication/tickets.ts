@@ -4,6 +4,10 @@ type Place = Result<{ readonly index: number; readonly count: number }>;
 
 /** Tells submitters where in the total order their messages are. */
 export class Tickets {
+  /**
+   * Bound: one per submission that is not executed: `pendingPayloadBytesMax`, at 512 bytes or more each; execution
+   * removes it.
+   */
   readonly #waiting = new Map<number, (place: Place) => void>();
   #next = 1;
 

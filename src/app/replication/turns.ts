@@ -14,7 +14,7 @@ const firstTurnMs = 1000;
 export class Turns {
   readonly #blobs: Pick<BlobStore, "has">;
   readonly #sources: () => readonly string[];
-  /** Source → length of its last turn that ended early, milliseconds. */
+  /** Source → length of its last turn that ended early, milliseconds. Bound: one transfer: the sources. */
   readonly #lastMs = new Map<string, number>();
   #turnMs = firstTurnMs;
 

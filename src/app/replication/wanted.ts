@@ -38,6 +38,7 @@ export interface Wanted {
  */
 export const fruitlessMax = 3;
 
+/** Bound: constant: empty. */
 export const noBases: Bases = new Map();
 
 /** An update states a wrong size for a blob, so no host can ever hold that update. */

@@ -216,11 +216,16 @@ class Live {
   readonly #parts: CollectorParts;
   readonly #kept: Kept;
   readonly #signal: AbortSignal;
+  /** Bound: one collection: one per directory node of kept heights; a `Set` holds 16.7 million. */
   readonly #seen = new Set<Digest>();
+  /** Bound: one collection: one number per kept file; a `Set` holds 16.7 million. */
   readonly #prefixes = new Set<number>();
-  /** Missing blobs of kept heights → their sizes, bytes. */
+  /** Missing blobs of kept heights → their sizes, bytes. Bound: one collection: the missing content of kept heights. */
   readonly missing = new Map<Digest, number>();
-  /** Pending update → its change list until that was read, then `read`. */
+  /**
+   * Pending update → its change list until that was read, then `read`. Bound: one collection: `pendingUpdatesMax`, and
+   * updates accepted while it runs.
+   */
   readonly #pending = new Map<Digest, Digest | "read">();
   #walked = 0;
   #leaves = 0;

@@ -28,6 +28,7 @@ interface Bringing {
 export async function bringTrees(
   { archive, blobs, fetcher, holding }: Bringing,
   height: number,
+  /** Bound: one call: the directories of one height. */
   seen: Set<Digest> = new Set(),
 ): Promise<number> {
   let missing = new Map<Digest, number>();

@@ -17,6 +17,7 @@ export class Retainer {
   readonly #archive: Archive;
   readonly #newest: () => number;
   readonly #before: (trees: Digest | undefined) => Before;
+  /** Bound: days and months of the settings, and one per name in the tree `snapshots`; replaced at each collection. */
   #kept: Kept;
 
   constructor(options: {

@@ -31,7 +31,10 @@ interface UnsealerParts {
 /** Decrypts the content of embargoes that have ended, so that no byte of it crosses the network again. */
 export class Unsealer {
   readonly #of: UnsealerParts;
-  /** Released updates whose content is being decrypted. */
+  /**
+   * Released updates whose content is being decrypted. Bound: one per released update whose content is being decrypted,
+   * `embargoesMax` × 4; removed afterwards.
+   */
   readonly #running = new Map<Digest, Promise<void>>();
   #last: Promise<void> = Promise.resolve();
 

@@ -47,7 +47,7 @@ export class Upkeep implements Service {
   readonly #parts: UpkeepParts;
   #running: Promise<void> | undefined;
   #lookedMs = Number.NEGATIVE_INFINITY;
-  /** Trees that lacked copies at the last look. */
+  /** Trees that lacked copies at the last look. Bound: the trees of the network. */
   #lacking: ReadonlySet<string> = new Set();
 
   constructor(parts: UpkeepParts) {

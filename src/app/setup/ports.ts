@@ -36,6 +36,7 @@ async function claimSlice(): Promise<number> {
 }
 
 let claimed: Promise<number> | undefined;
+/** Bound: half the ports of one slice of the range (256); cleared when full. */
 const drawn = new Set<number>();
 
 /**

@@ -8,6 +8,7 @@ const keptMax = 256;
 /** Hashes contents once for all names, forms and attempts that need them. */
 export class ContentHashes {
   readonly #blobs: Pick<BlobStore, "lend">;
+  /** Bound: `keptMax` (256). */
   readonly #begun = new Map<string, Promise<Hash>>();
 
   constructor(blobs: Pick<BlobStore, "lend">) {

@@ -5,6 +5,7 @@ import { sha256 } from "../../core/crypto/index.ts";
  * groups are forgotten: they are done later.
  */
 export class DueGroups<Due> {
+  /** Bound: one look at a tree: `dueMax` (100 000) files without a signature, or one group. */
   readonly groups = new Map<string, Due[]>();
   readonly #most: number;
   /** The last group for which there is room. */

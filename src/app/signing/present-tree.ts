@@ -9,7 +9,9 @@ const seenMax = 1000;
 export class PresentTree {
   readonly #of: Pick<SignerParts, "archive" | "role" | "store">;
   readonly #name: string;
-  /** Path → fingerprint of the file there; `undefined` if there was none. */
+  /**
+   * Path → fingerprint of the file there; `undefined` if there was none. Bound: `seenMax` (1000) paths, for one update.
+   */
   readonly #seen = new Map<string, ReturnType<typeof fingerprint> | undefined>();
   #isAsSeen = true;
   #trees: Digest | undefined;

@@ -42,7 +42,10 @@ export interface FileSigning {
 export class Publisher {
   readonly #of: Pick<SignerParts, "network" | "store" | "fetcher">;
   readonly #signing: Signing;
-  /** New files that no update in the order names yet. */
+  /**
+   * New files that no update in the order names yet. Bound: the files of updates that are being signed, at most
+   * `updatesAtOnce` (8) and one per tree of rules; removed afterwards.
+   */
   readonly #reserved = new Map<Digest, number>();
 
   constructor(of: Pick<SignerParts, "network" | "store" | "fetcher">, signing: Signing) {

@@ -78,6 +78,7 @@ export class Renewals {
   readonly #signing: Signing;
   readonly #publisher: Publisher;
   readonly #hashes: ContentHashes;
+  /** Bound: one per tree with files that are signed. */
   readonly #looked = new Map<string, Looked>();
   readonly #oneTree = new Limiter(1, Number.POSITIVE_INFINITY);
 

@@ -6,6 +6,7 @@ const backoff = { firstMs: 2000, steady: 5, maxMs: 600_000 };
  * message, and an idle network must not order it every few seconds forever.
  */
 export class ResendSchedule {
+  /** Bound: one per pending message of this writer; removed when it is no longer pending. */
   #sent = new Map<string, { readonly count: number; readonly nextMs: number }>();
 
   /** Returns the messages to submit now, of all that are pending. Forgets those that are not pending any more. */

@@ -122,9 +122,11 @@ const tooLong = (path: string): UnsignableError =>
 
 /** The files to sign, those that nix signs first. Refuses too many of them before anything is signed. */
 class FilesToSign {
+  /** Bound: one update: a file for each rule. */
   readonly #inside: ToSign[] = [];
+  /** Bound: one update: a file for each rule, `changesMax` in all. */
   readonly #beside: ToSign[] = [];
-  /** Paths of the changes. */
+  /** Paths of the changes. Bound: one update: `changesMax` paths. */
   readonly #listed = new Set<string>();
   #count = 0;
   #bytes = 0;

@@ -27,7 +27,10 @@ const lateMs = 60_000;
 export class SignedLog {
   readonly #of: SignerParts;
   readonly #signing: Signing;
-  /** The size that is being signed, by the name of its key. */
+  /**
+   * The size that is being signed, by the name of its key. Bound: one per joint key, `jointKeysMax`; removed once its
+   * checkpoint is signed.
+   */
   readonly #open = new Map<string, number>();
 
   constructor(of: SignerParts, signing: Signing) {

@@ -49,14 +49,18 @@ export class SignedUpdates {
   readonly #hashes: ContentHashes;
   /** The place of this host among the writers. */
   readonly #self: number;
-  /** Updates that are being signed. */
+  /** Updates that are being signed. Bound: one per waiting update, `pendingUpdatesMax`; removed afterwards. */
   readonly #open = new Set<Digest>();
-  /** Updates whose turn it is. */
+  /** Updates whose turn it is. Bound: at most 32 waiting updates, and one long one; made anew at each look. */
   #turns: ReadonlySet<Digest> = new Set();
+  /** Bound: one per waiting update, `pendingUpdatesMax`; removed with it. */
   readonly #waiting = new Map<Digest, WaitingUpdate>();
   readonly #working = new Limiter(workAtOnce, Number.POSITIVE_INFINITY);
   readonly #workInLine = new FairQueue<PublicKey>(workOfOne);
-  /** Why the files of an update cannot be signed, and by which rules that is final. */
+  /**
+   * Why the files of an update cannot be signed, and by which rules that is final. Bound: one per waiting update,
+   * `pendingUpdatesMax`; removed with it.
+   */
   readonly #problems = new Map<Digest, { readonly why: string; readonly finalBy?: Policy }>();
 
   constructor(of: SignerParts, { signing, publisher, hashes }: FileSigning) {

@@ -48,17 +48,21 @@ export class JointSigner implements Service, Signing {
   readonly #said = new RecentActions(againMs, 1);
   readonly #submissions = new OncePerCommit();
   readonly #resends = new ResendSchedule();
+  /**
+   * Bound: `requestsAtOnce` (4) for each update that is being signed and each tree whose files are signed again, and
+   * two per joint key; removed once signed or given up.
+   */
   readonly #wishes = new Set<Wish>();
   /** Whether something is wanted since the last look, or somebody gave up. */
   #hasNewWish = false;
-  /** Keys whose names are being signed. */
+  /** Keys whose names are being signed. Bound: one per joint key that the epoch had. */
   readonly #certifying = new Set<PublicKey>();
   readonly #publisher: Publisher;
   readonly #updates: SignedUpdates;
   readonly #renewals: Renewals;
   readonly #signedLog: SignedLog;
   #holder: JointHolder | undefined;
-  /** The overdue DKG sessions for which this host has ordered a batch. */
+  /** The overdue DKG sessions for which this host has ordered a batch. Bound: one per joint key. */
   #nudged: readonly string[] = [];
 
   constructor(of: SignerParts) {

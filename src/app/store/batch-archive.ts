@@ -43,6 +43,7 @@ export class BatchArchive {
   readonly #state: StateStore;
   readonly #log: RecordLog;
   readonly #past: PastBatches;
+  /** Bound: one row per epoch and split of the network's past; replaced as a whole. */
   #stages: readonly Stage[] = [];
   #tip: Certificate | undefined;
   /** The newest certificate. The batches that it certifies may not be stored yet. */

@@ -18,13 +18,16 @@ export class LogIndex {
   #of: { readonly state: StateStore; readonly epoch: number };
   /**
    * Place → its records with their positions, down to {@link servedPlaces} below the horizon. Older ones are on disk.
+   * Bound: records above the horizon − `servedPlaces`; each batch moves older ones to disk.
    */
   readonly #places = new Map<number, Map<string, Named>>();
   /**
    * Batches that the state has not executed, each with the first log position that it needs. A batch is left out if a
-   * later one needs as early a position, so the first entry has the earliest of all.
+   * later one needs as early a position, so the first entry has the earliest of all. Bound: batches that execution has
+   * not reached, as far as none after them needs an earlier log position; execution removes them.
    */
   #unexecuted: { readonly index: number; readonly from: Position }[] = [];
+  /** Bound: the batches of one turn; written to the store at its end. */
   #entries: [string, Uint8Array][] = [];
 
   constructor(state: StateStore) {

@@ -13,6 +13,7 @@ const labelledMax = 256;
  * have a label each, and all others share one.
  */
 class SourceLabels {
+  /** Bound: `labelledMax` (256) URLs; never removed, like the labels themselves. */
   readonly #own = new Set<string>();
 
   of(url: string): string {

@@ -48,7 +48,7 @@ export class Participant {
   #next: Pick<Bundle, "values" | "votes" | "proofs">;
   #round = 1;
   #isCutOff = false;
-  /** Round → participant → what it says. */
+  /** Round → participant → what it says. Bound: two rounds, with the first message of each participant. */
   readonly #inbox = new Map<number, Map<number, Bundle>>();
 
   constructor(

@@ -7,7 +7,7 @@ import { assert } from "./assert.ts";
 export class Allowance<Cause> {
   readonly #everyMs: number;
   readonly #atOnce: number;
-  /** Cause → when its bucket is full again, milliseconds. */
+  /** Cause → when its bucket is full again, milliseconds. Bound: one time per cause: writers, or the host itself. */
   readonly #usedMs = new Map<Cause, number>();
 
   constructor(share: { readonly everyMs: number; readonly atOnce: number }) {

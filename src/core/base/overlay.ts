@@ -9,7 +9,10 @@ const largeSize = 4096;
  * any more.
  */
 export class Overlay<V> {
-  /** Oldest first. */
+  /**
+   * Oldest first. Bound: one per large batch that is not written yet, and one for all small ones; `clear` drops them
+   * once written.
+   */
   readonly #layers: Layer<V>[] = [];
   #size = 0;
 
@@ -106,6 +109,7 @@ class Layer<V> {
  * for the first range of a large batch would stop the host for a tenth of a second. It must start empty.
  */
 export class KindedMap<V> extends Map<string, V> {
+  /** Bound: the keys that one batch writes; dropped with its layer. */
   readonly #byKind = new Map<string, string[]>();
 
   override set(key: string, value: V): this {

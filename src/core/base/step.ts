@@ -9,6 +9,8 @@ export interface Step<Record, Effect> {
 
 /** A step to which a machine still adds. */
 export class StepBuilder<Record, Effect> implements Step<Record, Effect> {
+  /** Bound: one input: the records that it causes. */
   readonly records: Record[] = [];
+  /** Bound: one input: the effects that it causes. */
   readonly effects: Effect[] = [];
 }

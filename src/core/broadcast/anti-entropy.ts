@@ -17,7 +17,7 @@ export class AntiEntropy {
   readonly #answers = new Allowance<Author>(answers);
   #askedMs = Number.NEGATIVE_INFINITY;
   #asked: Author | undefined;
-  /** Peers that owe an answer. */
+  /** Peers that owe an answer. Bound: the writers; an answer or a lost link removes one. */
   readonly #owed = new Set<Author>();
 
   /** Returns the peer to ask now, if any. Called after every input. */

@@ -41,6 +41,7 @@ export interface RetryMs {
  */
 export class Fetcher {
   readonly #random: Prng;
+  /** Bound: the missing blocks (256 per cause); those found or given up are removed at the next check. */
   readonly #attempts = new Map<string, Attempt>();
 
   readonly #retryMs: RetryMs;

@@ -41,11 +41,16 @@ export class Following implements Broadcast {
   readonly #atOnce: number;
   /** For all times below but {@link #sinceMs}: the clock may be put right. */
   readonly #time = new MonotonicClock();
-  /** Source → its request in flight. */
+  /** Source → its request in flight. Bound: as `#asking` of `news-asker.ts`. */
   readonly #asked = new Map<string, Asked>();
+  /** Bound: recently asked sources; removed after a minute at most. */
   readonly #avoidUntilMs = new Map<string, number>();
+  /** Bound: `announcedMax` (16), each from another source; removed when the news arrived or was requested. */
   readonly #announced = new Map<string, Announced>();
-  /** Sources that accepted this host as a follower. The one that delivered news last comes first. */
+  /**
+   * Sources that accepted this host as a follower. The one that delivered news last comes first. Bound: *f* + 1
+   * sources; one that delivers news first replaces another.
+   */
   #followed: readonly string[] = [];
   #progress = noProgress;
   /** When this host began to look for news, milliseconds. */

@@ -72,9 +72,12 @@ interface RecordRoll {
 export class Gossip {
   readonly view: PeerView;
   readonly #host: GossipHost;
-  /** Neighbour → its unanswered exchanges in a row. */
+  /** Neighbour → its unanswered exchanges in a row. Bound: the neighbours; removed with them. */
   readonly #silent = new Map<PublicKey, number>();
-  /** Neighbours that answered at the address in their record. A record can name any address. */
+  /**
+   * Neighbours that answered at the address in their record. A record can name any address. Bound: the neighbours;
+   * removed with them.
+   */
   readonly #met = new Set<PublicKey>();
   /** For {@link #dueMs}: the clock may be put right. */
   readonly #time = new MonotonicClock();

@@ -24,7 +24,10 @@ interface OfWriter {
 /** The latest frames that were passed on here, for writers that did not get them. */
 export class KeptFrames {
   readonly #self: Author;
-  /** Writer → its frames. */
+  /**
+   * Writer → its frames. Bound: one per writer, each with 2 MiB of frames, 17 MiB for this one, and `knownMax` (4096)
+   * digests; the oldest are dropped.
+   */
   readonly #of = new Map<Author, OfWriter>();
 
   constructor(self: Author) {

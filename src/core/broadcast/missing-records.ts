@@ -15,13 +15,15 @@ export class MissingRecords<Name> {
   readonly #fetcher: Fetcher;
   readonly #keyOf: (name: Name) => string;
   readonly #graceMs: (name: Name) => number;
-  /** Missing record → the last peer that named it. */
+  /**
+   * Missing record → the last peer that named it. Bound: the missing records; all others are removed in the same step.
+   */
   readonly #namedBy = new Map<string, Author>();
-  /** Peer → answers that it owes to requests made to it alone. */
+  /** Peer → answers that it owes to requests made to it alone. Bound: one number per writer, up to `owedMax` (64). */
   readonly #owed = new Map<Author, number>();
   /** Questions that were broadcast. Each peer may answer each of them once. */
   #askedOfAll = 0;
-  /** Peer → how many of these it has answered, or may not answer any more. */
+  /** Peer → how many of these it has answered, or may not answer any more. Bound: one number per writer. */
   readonly #answeredOfAll = new Map<Author, number>();
   #isNews = false;
 

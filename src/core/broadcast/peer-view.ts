@@ -49,8 +49,9 @@ export class PeerView {
   readonly #slots = Array<Candidate | undefined>(slotsMax).fill(undefined);
   /** Cached from the slots until one of them changes. */
   #neighbours: readonly SignedRecord[] | undefined;
+  /** Bound: `othersMax` (48), each for an hour at most; a random one makes room. */
   readonly #others = new Map<PublicKey, SignedRecord>();
-  /** Dropped host → when, POSIX seconds. */
+  /** Dropped host → when, POSIX seconds. Bound: `goneMax` (256); the oldest is dropped. */
   readonly #goneS = new Map<PublicKey, number>();
   readonly #random: Prng;
   #secret: Uint8Array;

@@ -15,6 +15,7 @@ interface Place {
  */
 export class Places {
   readonly #most: number;
+  /** Bound: `[mirror] places`; a follower that stops loses its place after 30 s. */
   readonly #taken = new Map<string, Place>();
 
   constructor(most: number) {

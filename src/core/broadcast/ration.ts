@@ -17,9 +17,15 @@ export class Ration {
   readonly #random: Prng;
   /** Piece → number of askers it was offered to. */
   readonly #given: Uint8Array;
-  /** Asker → pieces offered to it. */
+  /**
+   * Asker → pieces offered to it. Bound: `askersMax` (1024), each with the pieces of one update; the least recent asker
+   * is dropped.
+   */
   readonly #offers = new Map<string, Set<number>>();
-  /** Origin → piece → number of askers there that it was offered to. */
+  /**
+   * Origin → piece → number of askers there that it was offered to. Bound: `originsMax` (64); the least recent asker is
+   * dropped.
+   */
   readonly #origins = new Map<string, Uint8Array>();
   #sinceMs: number | undefined;
 

@@ -73,13 +73,22 @@ export class Spreading {
   readonly #random: Prng;
   readonly #from: { readonly bytes: number; readonly relays: number };
   readonly #kept: KeptFrames;
-  /** Peers that pass frames on. */
+  /** Peers that pass frames on. Bound: one per linked writer. */
   readonly #relays = new Set<Author>();
-  /** Writer → its announced frames that did not come yet, oldest first. */
+  /**
+   * Writer → its announced frames that did not come yet, oldest first. Bound: `expectedMax` (64) frames per linked
+   * writer.
+   */
   readonly #expected = new Map<Author, Map<Digest, Expected>>();
-  /** Peer → the last frames that it brought before the notices of their writers. */
+  /**
+   * Peer → the last frames that it brought before the notices of their writers. Bound: `earlyMax` (8) frames per linked
+   * writer.
+   */
   readonly #early = new Map<Author, readonly (RelayedFrame & { readonly digest: Digest })[]>();
-  /** Writer → others that asked for a frame of this host which it should have passed on to them. */
+  /**
+   * Writer → others that asked for a frame of this host which it should have passed on to them. Bound: one per writer,
+   * each with other writers.
+   */
   readonly #lateFor = new Map<Author, Set<Author>>();
   #forgiveAtMs = 0;
 

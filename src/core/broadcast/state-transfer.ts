@@ -39,13 +39,16 @@ interface Asked {
  */
 export class StateTransfer {
   readonly #random: Prng;
-  /** Peer → index of its last batch, as it claims. */
+  /** Peer → index of its last batch, as it claims. Bound: one per writer; a lost link removes it. */
   readonly #hints = new Map<Author, number>();
-  /** Peer → useless requests since its last useful answer. */
+  /** Peer → useless requests since its last useful answer. Bound: one per writer; a useful answer removes it. */
   readonly #strikes = new Map<Author, number>();
   #laggingSinceMs: number | undefined;
   #asked: Asked | undefined;
-  /** Peer → answers that it owes. Late ones count too, since a slow peer is not at fault. */
+  /**
+   * Peer → answers that it owes. Late ones count too, since a slow peer is not at fault. Bound: one per writer; answers
+   * and lost links remove it.
+   */
   readonly #owed = new Map<Author, number>();
 
   readonly #pace: Pace;

@@ -11,6 +11,7 @@ const lateMs = 1000;
 export class FirstGreetings {
   readonly #others: number;
   readonly #needed: number;
+  /** Bound: one for each other writer. */
   readonly #met = new Set<Author>();
   #endMs = Number.POSITIVE_INFINITY;
   #isOver = false;

@@ -13,6 +13,7 @@ const submissionBytes = 512;
 
 /** FIFO queue of the payload for the next own blocks. */
 export class PayloadQueue {
+  /** Bound: `pendingPayloadBytesMax`, counting 512 bytes more per submission; further ones get 503. */
   #items: Submission[] = [];
   #bytes = 0;
 

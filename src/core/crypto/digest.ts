@@ -103,6 +103,7 @@ export type Kind =
   | "dkg-transcript"
   | "sharing";
 
+/** Bound: one per kind of digest. */
 const prefixes = new Map<Kind, Uint8Array>();
 
 function prefix(kind: Kind): Uint8Array {

@@ -23,7 +23,7 @@ function base64url(bytes: Uint8Array): string {
   return toBase64(bytes).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-/** Encodings of the points of small order. A signature by such a key proves nothing. */
+/** Encodings of the points of small order. A signature by such a key proves nothing. Bound: constant: 14 keys. */
 const smallOrderKeys: ReadonlySet<string> = new Set([
   `01${"00".repeat(31)}`,
   `01${"00".repeat(30)}80`,
@@ -53,6 +53,7 @@ const importedKeysMax = 4096;
 
 /** Verifies Ed25519 signatures with the OpenSSL of the platform. It caches imported keys. */
 export class Ed25519Verifier implements Verifier {
+  /** Bound: `importedKeysMax` (4096) keys; cleared when full. */
   readonly #keys = new Map<PublicKey, Key | null>();
 
   /** Verifies by RFC 8032 §5.1.7, without the cofactor. It also refuses a key or an R of small order. */

@@ -20,10 +20,13 @@ export interface CommitCertificate {
 /** Collects the commit votes in blocks: they show how far honest writers are, and certify commits (`dag.md` §11). */
 export class CommitVotes {
   readonly #validity: number;
-  /** By author: the highest index that it voted for. */
+  /** By author: the highest index that it voted for. Bound: one index per writer. */
   readonly #highest: number[];
   #endorsedIndex = 0;
-  /** index → digest → author → header */
+  /**
+   * index → digest → author → header Bound: `indexesKept` (2000) indexes beyond the newest certificate, one vote per
+   * writer and index; a certificate removes those up to it.
+   */
   readonly #votes = new Map<number, Map<Digest, Map<Author, SignedHeader>>>();
   #certified: CommitCertificate | undefined;
   /** Votes up to this index are ignored, because this host had these commits when it started. */

@@ -17,6 +17,7 @@ interface Claim {
  */
 export class CrashRecovery {
   readonly #needed: number;
+  /** Bound: one per writer. */
   readonly #claims = new Map<Author, Claim>();
   #isOpen: boolean;
 

@@ -37,7 +37,12 @@ export function authorCount(vertices: readonly Vertex[]): number {
 
 /** The blocks above the horizon, each with all its ancestors there. */
 export class Graph<V extends Vertex> implements GraphReader<V> {
+  /**
+   * Bound: blocks above the horizon (`gcRounds` below the last leader): one per author and round, and twins that other
+   * blocks reference.
+   */
   readonly #byKey = new Map<string, V>();
+  /** Bound: the same blocks by round; the moving horizon removes them. */
   readonly #rounds = new Map<number, V[]>();
   #highest: Round = Round(0);
   #lowest = 1;

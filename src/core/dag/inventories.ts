@@ -3,6 +3,7 @@ import { type Ref, refKey } from "./block.ts";
 
 /** Blocks that peers advertise and this host lacks. Of each peer only its last list counts. */
 export class Inventories {
+  /** Bound: `inventoryRefsMax` per peer; its next inventory, arrival and the horizon remove them. */
   readonly #named = new Map<Author, Map<string, Ref>>();
 
   /** Replaces the list of `peer`. Returns the refs that fit its bound. */

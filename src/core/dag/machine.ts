@@ -48,6 +48,7 @@ export class DagMachine {
   #isGrown = true;
   /** The certificate with which this host last compared its own commits. */
   #compared: CommitCertificate | undefined;
+  /** Bound: one call: the effects of one input. */
   #effects: DagEffect[] = [];
 
   constructor(options: DagOptions) {

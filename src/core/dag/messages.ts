@@ -168,6 +168,7 @@ function blockFrame(wire: Uint8Array): Uint8Array {
   return frame;
 }
 
+/** Bound: constant: the message codes. */
 const numbers: ReadonlySet<number> = new Set(Object.values(codes));
 assert(numbers.size === Object.keys(codes).length, "every message has a code of its own");
 assert(numbers.size === Object.keys(shapes).length, "every message can be decoded");

@@ -31,7 +31,10 @@ export class Ordering {
   readonly #config: DagConfig;
   readonly #graph: Graph<Entry>;
   readonly #votes: CommitVotes;
-  /** Commit index → digest, of the newest {@link digestsKept} commits. */
+  /**
+   * Commit index → digest, of the newest {@link digestsKept} commits. Bound: `digestsKept` (2000) commits; the oldest
+   * is dropped.
+   */
   readonly #digests = new Map<number, Digest>();
   /** The newest decided slot. */
   #cursor: SlotPlace = { round: 1, rank: -1 };
@@ -41,11 +44,14 @@ export class Ordering {
     readonly round: number;
     readonly tsMs: number;
   };
+  /** Bound: `commitVotesMax`; the oldest is dropped, and the next own block takes all. */
   #owedVotes: CommitVote[] = [];
   #owesPayloadVote = false;
   #openPayloads = 0;
   #violation: string | undefined;
+  /** Bound: one call: the caller takes them. */
   #effects: DagEffect[] = [];
+  /** Bound: one call: own submissions in blocks that fell below the horizon; they return to the queue. */
   #lost: Submission[] = [];
   #isPruned = false;
 

@@ -8,9 +8,10 @@ assert(completeKept > limits.gcRounds, "lateness is known for the rounds above t
 export class RoundClock {
   readonly #quorum: number;
   #round = 1;
+  /** Bound: the present round and those above it in the graph; a complete round removes those up to it. */
   #authors = new Map<number, Set<Author>>();
   #advancedAtMs = 0;
-  /** Round → when it had its quorum. */
+  /** Round → when it had its quorum. Bound: `completeKept` (256) rounds; a jump leaves at most 256 old entries. */
   readonly #completeAtMs = new Map<number, number>();
 
   constructor(quorum: number) {
@@ -64,6 +65,7 @@ const backOffRounds = { least: 256, most: 8192 };
  * which the author is not awaited. That number halves for every such span in which the author is awaited and comes.
  */
 class LeaderBackOff {
+  /** Bound: one per writer. */
   readonly #terms = new Map<Author, { readonly rounds: number; readonly endRound: number }>();
 
   missed(author: Author, round: number): void {
@@ -101,13 +103,16 @@ export class LeaderPatience {
   readonly #most: number;
   /** Index, by ascending lateness, of the slowest writer that can never count as too late. */
   readonly #punctual: number;
-  /** Unreachable authors, the longest absent first. */
+  /** Unreachable authors, the longest absent first. Bound: the writers; one that returns is removed. */
   #absent: Author[] = [];
-  /** Writers that this host believes to have failed, the likeliest first. */
+  /** Writers that this host believes to have failed, the likeliest first. Bound: the writers. */
   #shunned: readonly Author[] = [];
+  /** Bound: one time per writer. */
   readonly #lateMs = new Map<Author, number>();
   readonly #backOff = new LeaderBackOff();
+  /** Bound: the writers. */
   #corrupt: ReadonlySet<Author> = new Set();
+  /** Bound: the writers; computed for each round. */
   #ignored: ReadonlySet<Author> | undefined;
   /** The round for which {@link #ignored} was computed. */
   #ignoredIn = 0;

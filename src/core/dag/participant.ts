@@ -39,6 +39,7 @@ type Hello = Extract<DagMessage, { type: "hello" }>;
 
 /** Rate limit per peer for small questions: each costs this host an answer, or a round. */
 const questions = { everyMs: 50, atOnce: 32 };
+/** Bound: constant: three types. */
 const questionTypes: ReadonlySet<string> = new Set(["nudge", "seen", "inventory-wanted"]);
 
 /**
@@ -53,6 +54,7 @@ export class DagParticipant implements Consensus {
   readonly #asking: Asking;
   readonly #crashRecovery: CrashRecovery;
   readonly #intake: Intake;
+  /** Bound: one per writer; a lost or refused link removes it. */
   readonly #streams = new Map<Author, Stream>();
   readonly #questions = new Allowance<Author>(questions);
   readonly #greetings: FirstGreetings;

@@ -64,9 +64,12 @@ export type Proposal =
 /** Decides when this writer proposes a block and on which parents, and never signs a round twice (`dag.md` §6, §12). */
 export class Proposer {
   readonly #parts: ProposerParts;
-  /** Writers proven to cheat. An own block references theirs only if it lacks a parent quorum without them. */
+  /**
+   * Writers proven to cheat. An own block references theirs only if it lacks a parent quorum without them. Bound: the
+   * writers.
+   */
   #corrupt: ReadonlySet<Author> = new Set();
-  /** Author → round of its newest block that an own block references. */
+  /** Author → round of its newest block that an own block references. Bound: one round per writer. */
   readonly #included = new Map<Author, number>();
   #lastOwn: { readonly ref: Ref; readonly atMs: number } | undefined;
   #signedRound: number;

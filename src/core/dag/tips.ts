@@ -6,6 +6,7 @@ import { type Ref, refKey } from "./block.ts";
  * room for them.
  */
 export class Tips {
+  /** Bound: one block per writer; a newer one replaces it. */
   readonly #dropped = new Map<Author, Ref>();
 
   remember(ref: Ref): void {

@@ -20,13 +20,24 @@ const missingMax = 4 * limits.fetchRefsMax;
  * honest writer always makes progress from below.
  */
 export class WaitingRoom {
+  /**
+   * Bound: `suspendedBlocksMax` + 8*n* blocks, and `suspendedBytesMax` + *n* full payloads, per charged writer; the
+   * highest rounds are evicted.
+   */
   readonly #waiting = new Map<string, Waiting>();
-  /** Missing parent → blocks that reference it. */
+  /**
+   * Missing parent → blocks that reference it. Bound: one per missing parent of the blocks of `#waiting`, at most *n*
+   * per block.
+   */
   readonly #waiters = new Map<string, { readonly ref: Ref; readonly keys: Set<string> }>();
   readonly #inventories = new Inventories();
   readonly #shares: WaitingShares;
+  /** Bound: the blocks of `#waiting`, by round and author. */
   readonly #slots = new Map<string, Set<Waiting>>();
-  /** Author → its refused blocks and their descendants, oldest first; the oldest make room. */
+  /**
+   * Author → its refused blocks and their descendants, oldest first; the oldest make room. Bound: `suspendedBlocksMax`
+   * per author; the oldest is dropped, and the horizon removes them.
+   */
   readonly #refused = new Map<Author, Map<string, Refused>>();
   readonly #noRoomFor: (ref: Ref) => void;
 

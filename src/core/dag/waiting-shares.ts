@@ -19,6 +19,7 @@ interface Share {
 
 /** Bounds the waiting blocks per writer that caused them, so that none uses up the room of others (pitfall 29). */
 export class WaitingShares {
+  /** Bound: one per writer, with its share of the waiting blocks; an empty one is removed. */
   readonly #shares = new Map<Author, Share>();
   /** Bounds of each share. */
   readonly #most: { readonly blocks: number; readonly bytes: number };

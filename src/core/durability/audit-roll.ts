@@ -35,6 +35,7 @@ interface Known {
  */
 export class AuditRoll {
   readonly #everyS: number;
+  /** Bound: `auditedMirrorsMax`; one that never passed an audit makes room, otherwise one of the busiest place. */
   readonly #known = new Map<PublicKey, Known>();
 
   constructor(everyS: number) {

@@ -44,7 +44,10 @@ export const attemptIdOf = (parts: readonly Digest[]): Digest =>
 export const attemptId = (attempt: Attempt): Digest =>
   attemptIdOf(attempt.messages.map((_, i) => attemptPartId(partOf(attempt, i))));
 
-/** The signatures of the last attempts: a signer computes them when it gives its parts, and when it joins them. */
+/**
+ * The signatures of the last attempts: a signer computes them when it gives its parts, and when it joins them. Bound:
+ * `recentMax` (64) attempts; the oldest is dropped.
+ */
 const recent = new Map<Digest, readonly Signature[]>();
 const recentMax = 64;
 

@@ -110,7 +110,10 @@ const readWork = 2;
 /** Bound for the encoded items of one change, which has eleven at most. */
 const itemsPerChange = 32;
 
-/** The blobs of decoded lists. Reading collects them anyway, in steps. */
+/**
+ * The blobs of decoded lists. Reading collects them anyway, in steps. Bound: weak: the blobs of a decoded change list,
+ * as long as it is in use.
+ */
 const blobsRead = new WeakMap<ChangeList, ReadonlyMap<Digest, number>>();
 
 /** {@link decodeChanges} in steps: a long list takes seconds. */

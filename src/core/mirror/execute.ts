@@ -95,10 +95,15 @@ export class Execution {
   readonly #joint: JointKeys;
   /** The policy before this batch. */
   readonly #policyBefore: Policy;
+  /** Bound: one call: one per client record in one commit (`commitBytesMax`). */
   readonly #appends: (Appended | undefined)[] = [];
   readonly #store: DirectoryStore;
+  /** Bound: one call: a copy of the state's `pending` (`pendingUpdatesMax`). */
   readonly #pending: Map<Digest, PendingUpdate>;
-  /** Updates accepted this hour, by publisher; `undefined` until this batch accepts one. */
+  /**
+   * Updates accepted this hour, by publisher; `undefined` until this batch accepts one. Bound: one batch: a copy of the
+   * hour's counts, one per publisher.
+   */
   #taken: Map<PublicKey, number> | undefined;
   readonly #room = new PublishingBudget();
 

@@ -64,17 +64,26 @@ export class JointHolder {
   readonly #secrets: WriterSecrets;
   readonly #dealer: KeyDealer;
   readonly #registry = new RegistryWait();
-  /** By the commitments to them. */
+  /**
+   * By the commitments to them. Bound: `noncesMax` (4096) requests; the oldest is dropped, and each goes when it is
+   * used.
+   */
   readonly #nonces = new Map<string, readonly Nonces[]>();
-  /** Pending messages by name. Each keeps its bytes until it is ordered; `undefined` if there was nothing to send. */
+  /**
+   * Pending messages by name. Each keeps its bytes until it is ordered; `undefined` if there was nothing to send.
+   * Bound: one look: a word for each key and each request of this writer.
+   */
   #due = new Map<string, Uint8Array | undefined>();
-  /** The same at the previous call. */
+  /** The same at the previous call. Bound: the words of the last look. */
   #before: ReadonlyMap<string, Uint8Array | undefined> = new Map();
   #finishesAtMs = Number.POSITIVE_INFINITY;
+  /** Bound: one per joint key. */
   #overdue: string[] = [];
   #isPatient = false;
   #nowMs = 0;
-  /** Later attempts, by when this writer saw them first. */
+  /**
+   * Later attempts, by when this writer saw them first. Bound: one per attempt of this writer; removed after a minute.
+   */
   readonly #seen = new Map<string, number>();
 
   constructor(secrets: WriterSecrets) {

@@ -114,6 +114,7 @@ const sharesMax = 64;
 /** A writer's part in the DKG: it deals, and it confirms the shares that it received, or blames their dealer. */
 export class KeyDealer {
   readonly #secrets: WriterSecrets;
+  /** Bound: `sharesMax` (64); the oldest is dropped. */
   readonly #shares = new Map<Digest, KeyShare | undefined>();
 
   constructor(secrets: WriterSecrets) {

@@ -16,7 +16,7 @@ import {
 import type { SkipLeaf, Skipped } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
 
-/** Events that somebody waits to see certified: they make a checkpoint due at once. */
+/** Events that somebody waits to see certified: they make a checkpoint due at once. Bound: constant: three kinds. */
 const awaitedEvents: ReadonlySet<MirrorEvent["type"]> = new Set([
   "finished",
   "convicted",
@@ -41,7 +41,9 @@ export function withLeaf(
 
 /** Collects the effects of one batch: the new state, writes to the store, and events. Either all take place or none. */
 export class Ledger {
+  /** Bound: one batch: `PublishingRoom` (lists of 256 MiB and a million changes per publisher, twice that in total). */
   readonly writes: Map<string, Uint8Array | undefined> = new KindedMap();
+  /** Bound: one call: a few per message in one commit (`commitBytesMax`). */
   readonly events: MirrorEvent[] = [];
   readonly #view: MirrorView;
   readonly #configuration: Digest | undefined;

@@ -63,7 +63,10 @@ export interface Grant extends Omit<Publisher, "key" | "approval"> {
   readonly needs: number;
 }
 
-/** Publishers by key, for each list of them: a policy may have thousands. */
+/**
+ * Publishers by key, for each list of them: a policy may have thousands. Bound: weak: publishers by key, as long as the
+ * policy is in use.
+ */
 const indexes = new WeakMap<readonly Publisher[], ReadonlyMap<PublicKey, Publisher>>();
 
 function publisherOf({ publishers }: Policy, key: PublicKey): Publisher | undefined {

@@ -14,6 +14,7 @@ const none: Lists = { bytes: 0, changes: 0 };
  * those beyond the bound are refused as `busy`.
  */
 export class PublishingBudget {
+  /** Bound: one batch: the publishers with updates in it. */
   readonly #byPublisher = new Map<PublicKey, Lists>();
   #all = none;
 

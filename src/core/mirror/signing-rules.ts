@@ -65,6 +65,7 @@ type Publishers = readonly {
   readonly trees: readonly string[];
 }[];
 
+/** Bound: weak: an entry goes with its policy. */
 const rulesOf = new WeakMap<Publishers, readonly KeyRule[]>();
 
 /** All rules of a policy. */

@@ -32,12 +32,18 @@ const wholeBatch: ExecutionUnit = { ...outsideMessages, unit: "batch" };
  * reaches and skips, and it logs exactly those. A replay that starts with the logged units therefore does the same.
  */
 export class SkipSet {
-  /** By {@link unitKey}. */
+  /**
+   * By {@link unitKey}. Bound: one batch: four units for each author and kind, and for each publisher; the tasks; the
+   * certified skips.
+   */
   readonly #causes = new Map<string, Skipped["cause"]>();
-  /** Key of a group → how many of its members are skipped. */
+  /**
+   * Key of a group → how many of its members are skipped. Bound: one batch: one per author and kind, and per publisher.
+   */
   readonly #counts = new Map<string, number>();
-  /** The scopes that the current attempt is in, outermost first. */
+  /** The scopes that the current attempt is in, outermost first. Bound: one batch: a message or task, and an update. */
   #open: Scope[] = [];
+  /** Bound: one batch: a part of `#causes`. */
   #reached = new Map<string, Skipped>();
 
   /** `known`: the units that the certified log names for this batch. */

@@ -24,8 +24,8 @@ import { keySpaces, padded, stateKeys } from "./keys.ts";
 export type SnapshotEntry = readonly [string, Uint8Array];
 
 /**
- * Entries that may differ between hosts: checkpoints by their cosignatures, hops by the checkpoints in them. The index of
- * files exists only where somebody searched.
+ * Entries that may differ between hosts: checkpoints by their cosignatures, hops by the checkpoints in them. The index
+ * of files exists only where somebody searched. Bound: constant: three kinds.
  */
 const hostSpecific: ReadonlySet<string> = new Set([
   keySpaces.checkpoint,

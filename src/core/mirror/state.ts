@@ -83,15 +83,27 @@ export interface MirrorState {
   /** Clients that were last served before this order time may be forgotten, POSIX milliseconds. */
   readonly forgottenMs: number;
   readonly log: Frontier;
-  /** The newest ordered opinion of each writer on each other one. */
+  /**
+   * The newest ordered opinion of each writer on each other one. Bound: one statement per pair of writers; a newer one
+   * replaces it.
+   */
   readonly opinions: OpinionMatrix;
-  /** Convicted writers that were not pardoned. */
+  /** Convicted writers that were not pardoned. Bound: the writers; a pardon removes one. */
   readonly convicted: ReadonlySet<Author>;
-  /** Proofs against readers that each writer reported so far. The number selects the slot of its next one. */
+  /**
+   * Proofs against readers that each writer reported so far. The number selects the slot of its next one. Bound: one
+   * number per writer.
+   */
   readonly readerProofs: ReadonlyMap<Author, number>;
-  /** Other groups with the same past. Records that publishers signed for them are accepted here too. */
+  /**
+   * Other groups with the same past. Records that publishers signed for them are accepted here too. Bound: `originsMax`
+   * (64) groups; further ones are ignored.
+   */
   readonly origins: ReadonlySet<Digest>;
-  /** In the order of acceptance. */
+  /**
+   * In the order of acceptance. Bound: `pendingUpdatesMax`, `pendingPerPublisherMax` per publisher; removed when
+   * finished, or after `pendingUpdateMs`.
+   */
   readonly pending: ReadonlyMap<Digest, PendingUpdate>;
   /** Order time of the last checkpoint that was due. */
   readonly checkpointMs: number;
@@ -157,7 +169,10 @@ export function genesisState({ policy, commit, timeMs, protocol }: MirrorGenesis
   };
 }
 
-/** Encodings of policies. With thousands of publishers a policy is most of the state, and it hardly ever changes. */
+/**
+ * Encodings of policies. With thousands of publishers a policy is most of the state, and it hardly ever changes. Bound:
+ * weak: the encoding of a policy, as long as it is in use.
+ */
 const policies = new WeakMap<Policy, Uint8Array>();
 
 function encodedPolicy(policy: Policy): Uint8Array {

@@ -82,6 +82,7 @@ const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
   skip: decodedBy(decodeLeaf),
 };
 
+/** Bound: a constant. */
 const checksByLetter: ReadonlyMap<string, ValueCheck> = new Map(
   Object.entries(keySpaces).map(([name, letter]) => [letter, checks[name as keyof typeof checks]]),
 );

@@ -158,6 +158,7 @@ interface Step {
 }
 
 class Application {
+  /** Bound: one call: at most one per change of one list (`changesMax`). */
   readonly conflicts: string[] = [];
   readonly #store: DirectoryStore;
 

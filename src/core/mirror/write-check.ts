@@ -32,7 +32,7 @@ const blankState = genesisState({
 /** Checks that what one batch writes can be decoded again. Its cost follows the change, not the state. */
 export class WriteCheck {
   readonly #before: MirrorState;
-  /** Store values that {@link verifyUnit} has passed. */
+  /** Store values that {@link verifyUnit} has passed. Bound: one batch: its writes. */
   readonly #passed = new Map<string, Uint8Array>();
 
   /** `before`: the state before the batch. */

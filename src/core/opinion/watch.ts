@@ -74,6 +74,7 @@ const noFinding: Finding = { opinion: "ok", code: "punctual", sinceMs: 0 };
  * What this host thinks of every other writer now. These opinions are local, and nothing but waiting depends on them.
  */
 export class Watch {
+  /** Bound: one per writer; constant. */
   readonly #hosts: readonly Watched[];
   readonly #probeEveryMs: number;
   /** From when on silence counts even of hosts that never answered. */

@@ -12,6 +12,7 @@ function keyOf({ phase, view, index }: Slot): string {
 /** The first vote of each writer for each slot. */
 export class Ballots {
   readonly #quorum: number;
+  /** Bound: `votesPerWriter` (64) per writer; the oldest is dropped. */
   readonly #votes: ReadonlyMap<Author, Map<string, Vote>>;
 
   constructor(authors: readonly Author[], quorum: number) {

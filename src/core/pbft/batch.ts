@@ -218,6 +218,7 @@ export function follows(batch: Batch, last: Batch): boolean {
 export function acceptedBatch(
   { index, digest: name, tsMs }: Batch,
   requests: readonly Request[],
+  /** Bound: constant: the default of an argument. */
   tickets: ReadonlyMap<Digest, readonly number[]> = new Map(),
 ): AcceptedBatch {
   assert(tickets.size <= requests.length, "tickets belong to requests of the batch");

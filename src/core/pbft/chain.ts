@@ -12,9 +12,11 @@ export type Find = (name: RequestName) => Request | undefined;
 /** The last accepted batch, the proposals beyond it that this host knows, and the requests that they name. */
 export class Chain {
   #accepted: Batch;
+  /** Bound: `batchesMax` (64); the oldest is dropped, and acceptance removes those up to it. */
   readonly #batches = new Map<Digest, Batch>();
+  /** Bound: the requests in `#batches`, `requestsPerBatch` (256) each; removed with the last batch that names them. */
   readonly #requests = new Map<Digest, Request>();
-  /** Index → digest of the last accepted batches. */
+  /** Index → digest of the last accepted batches. Bound: the last 32 accepted batches. */
   readonly #past = new Map<number, Digest>();
 
   constructor(accepted: Batch) {

@@ -34,6 +34,7 @@ export const votedAheadMax: number = 2 * window + 2;
 export class CrashRecovery {
   readonly #writers: number;
   readonly #needed: number;
+  /** Bound: one per writer; only its first one counts. */
   readonly #claims = new Map<Author, Claim>();
   #isOpen: boolean;
 

@@ -19,6 +19,7 @@ export type ProvenChange = ViewChange & { readonly certificate: VoteCertificate 
 export class Departures {
   readonly #config: PbftConfig;
   readonly #verifier: Verifier;
+  /** Bound: one per writer; a later one replaces it. */
   readonly #changes = new Map<Author, ProvenChange>();
 
   constructor(config: PbftConfig, verifier: Verifier) {

@@ -246,6 +246,7 @@ const messageShape: Shape<PbftMessage> = (value, what) => {
   return shape(value, what);
 };
 
+/** Bound: constant: the message codes. */
 const numbers: ReadonlySet<number> = new Set(Object.values(codes));
 assert(numbers.size === Object.keys(codes).length, "every message has a code of its own");
 assert(Math.min(...numbers) > 23 && Math.max(...numbers) < 256, "every code takes two bytes");

@@ -12,7 +12,10 @@ export interface TimeRange {
  */
 export class NetworkTime {
   readonly #f: number;
-  /** How far each writer's clock was ahead of this host's when it was last heard, milliseconds. */
+  /**
+   * How far each writer's clock was ahead of this host's when it was last heard, milliseconds. Bound: one per writer; a
+   * lost link removes it.
+   */
   readonly #offsets = new Map<Author, number>();
 
   constructor(f: number) {

@@ -67,7 +67,10 @@ export class PbftParticipant implements Consensus {
   readonly #missing: MissingRecords<RecordName>;
   readonly #stateTransfer: StateTransfer;
   readonly #nudges = new Allowance<Author>(nudges);
-  /** Linked peer → last batch that it reports as accepted; `undefined` before its hello. */
+  /**
+   * Linked peer → last batch that it reports as accepted; `undefined` before its hello. Bound: one per writer; a lost
+   * or refused link removes it.
+   */
   readonly #peers = new Map<Author, number | undefined>();
   #hasLeft: boolean;
   #step = new StepBuilder<ConsensusRecord, ConsensusEffect>();

@@ -24,8 +24,15 @@ export class Requests {
   readonly #self: Author;
   readonly #make: (number: number, payload: Uint8Array) => Request;
   readonly #queue = new PayloadQueue();
-  /** Own requests that are not ordered yet, with the submissions in them. */
+  /**
+   * Own requests that are not ordered yet, with the submissions in them. Bound: `aheadMax` (4) own requests; removed
+   * once ordered.
+   */
   #sent: { readonly request: Request; readonly submissions: readonly Submission[] }[] = [];
+  /**
+   * Bound: `aheadMax` (4) numbers per writer, each in `versionsMax` (2) versions; further ones are ignored, and ordered
+   * ones removed.
+   */
   readonly #waiting: ReadonlyMap<Author, Map<Digest, Waiting>>;
   #ordered: readonly number[];
   #isClosed = false;

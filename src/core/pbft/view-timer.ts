@@ -37,7 +37,7 @@ interface Verdict {
 export class ViewTimer {
   readonly #config: PbftConfig;
   readonly #pacing: Pacing;
-  /** Writers that get less time as primary. */
+  /** Writers that get less time as primary. Bound: the writers. */
   avoided: ReadonlySet<Author> = new Set();
   #failed = 0;
   #view = 0;

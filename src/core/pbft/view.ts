@@ -29,9 +29,12 @@ export class View {
    * quorum could accept two orders.
    */
   hasVoted = false;
-  /** Index → the first proposal for it. */
+  /**
+   * Index → the first proposal for it. Bound: 32 indexes beyond the last accepted batch; acceptance removes those up to
+   * it, and a new view all.
+   */
   readonly proposed: Map<number, Batch> = new Map();
-  /** Index → certificate of prepare votes. */
+  /** Index → certificate of prepare votes. Bound: the same indexes as in `proposed`. */
   readonly prepared: Map<number, VoteCertificate> = new Map();
 
   constructor(of: Pick<Standing, "view" | "isActive" | "opening"> & { readonly base: Tip }) {

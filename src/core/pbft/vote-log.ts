@@ -18,7 +18,10 @@ export interface LogWriter {
 /** Logs what this host must not forget: every batch that it votes for, once, before any peer sees the vote. */
 export class VoteLog {
   readonly #to: LogWriter;
-  /** Index of a batch in flight → digests of its records in the log. */
+  /**
+   * Index of a batch in flight → digests of its records in the log. Bound: records of batches in flight; acceptance
+   * removes those up to it.
+   */
   readonly #names = new Map<number, Set<string>>();
   #guard: number;
 

@@ -8,8 +8,11 @@ import type { Members, QuorumSystem } from "./system.ts";
 export class Probe {
   readonly #system: QuorumSystem;
   readonly #order: readonly number[];
+  /** Bound: one request: the members of one quorum system. */
   readonly #asked = new Set<number>();
+  /** Bound: one request: the members that answered. */
   readonly #answered = new Set<number>();
+  /** Bound: one request: the members that did not answer. */
   readonly #silent = new Set<number>();
 
   constructor(system: QuorumSystem, order: readonly number[]) {

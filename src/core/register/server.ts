@@ -39,6 +39,7 @@ export interface Handled {
   readonly said: Unsigned;
 }
 
+/** Bound: constant: empty. */
 const nothing: RegisterWrites = new Map();
 /**
  * Times in a row that a client may pass over, because it signed two values for each. One place after another can get

@@ -107,8 +107,12 @@ export function wireIn(stored: Uint8Array): Uint8Array {
 /** The registers of one server. Reads from a store and collects what must be written there. */
 export class Shelf {
   readonly #view: RegisterView;
+  /** Bound: one request: at most eight entries. */
   readonly #writes = new Map<string, Uint8Array | undefined>();
-  /** What it read or wrote. A shelf lives for one request, which looks at the same few entries many times. */
+  /**
+   * What it read or wrote. A shelf lives for one request, which looks at the same few entries many times. Bound: one
+   * request: the entries that it looks at; a list has up to `registersListedMax`.
+   */
   readonly #known = new Map<string, Uint8Array | undefined>();
 
   constructor(view: RegisterView) {

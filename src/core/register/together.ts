@@ -69,7 +69,10 @@ export function signTogether(messages: readonly Uint8Array[], signer: Signer): U
   );
 }
 
-/** Per verifier, the roots whose signatures it found valid. */
+/**
+ * Per verifier, the roots whose signatures it found valid. Bound: weak: `knownMax` (4096) roots with valid signatures
+ * per verifier; cleared when full.
+ */
 const known = new WeakMap<Verifier, Set<string>>();
 const knownMax = 4096;
 

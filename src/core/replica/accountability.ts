@@ -75,6 +75,7 @@ export class Accountability {
   #around: Surroundings | undefined;
   /** POSIX time minus the time of the steady clock, milliseconds. */
   #offsetMs = 0;
+  /** Bound: one call: the caller takes them. */
   #effects: AccountabilityEffect[] = [];
 
   constructor(options: WriterOptions, state: () => MirrorState, atMs: number) {

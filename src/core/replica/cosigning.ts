@@ -69,9 +69,15 @@ export class Cosigning {
   /** The newest certified checkpoint. Further cosignatures on it renew its freshness lease. */
   #last: (Collected & { leaseS: number }) | undefined;
   readonly #leaseEveryMs: number;
-  /** Log size → due checkpoint that is not certified yet. */
+  /**
+   * Log size → due checkpoint that is not certified yet. Bound: `cosignaturesPendingMax` sizes, with two signatures per
+   * writer; the oldest is dropped, and a certified size removes those below.
+   */
   readonly #open = new Map<number, Collected>();
-  /** Cosignatures for sizes that this host has not reached yet, the newest few of each writer. */
+  /**
+   * Cosignatures for sizes that this host has not reached yet, the newest few of each writer. Bound:
+   * `cosignaturesPendingMax` per writer; the oldest is dropped, and due ones are removed.
+   */
   readonly #early = new Map<Author, SizedCosignature[]>();
 
   constructor(options: {

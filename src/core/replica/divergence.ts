@@ -12,8 +12,12 @@ export class DivergenceWatch {
   readonly #network: Network;
   readonly #verifier: Verifier;
   readonly #executor: Executor;
-  /** Each writer's oldest cosignature for a size that this host has not reached. Logs that differ never agree again. */
+  /**
+   * Each writer's oldest cosignature for a size that this host has not reached. Logs that differ never agree again.
+   * Bound: one cosignature per writer.
+   */
   readonly #ahead = new Map<Author, SizedCosignature>();
+  /** Bound: one per writer. */
   readonly #dissenters = new Set<Author>();
   #certifiedSize: number;
 

@@ -58,15 +58,25 @@ export function certifiedWrites(state: MirrorState, note: string): ExecutorEffec
 export class Executor {
   readonly #config: MirrorConfig;
   readonly #view: MirrorView;
-  /** Writes that the store does not have yet. Later batches of the same step read them here. */
+  /**
+   * Writes that the store does not have yet. Later batches of the same step read them here. Bound: the writes of one
+   * turn, each batch within `PublishingRoom`; cleared once the store has them.
+   */
   readonly #unwritten = new Overlay<Uint8Array | undefined>();
-  /** Log size → state, for checkpoints that are due and not certified yet. */
+  /**
+   * Log size → state, for checkpoints that are due and not certified yet. Bound: `cosignaturesPendingMax` states; the
+   * oldest is dropped, and a certified size removes those below.
+   */
   readonly #dueStates = new Map<number, MirrorState>();
+  /** Bound: 256 batches or 32 MiB (`waitingMax`), and one more; the others stay in the log. */
   #queue: { readonly batch: OrderedBatch; readonly bytes: number }[] = [];
   #queuedBytes = 0;
   /** Index of the newest batch that was left in the log; 0 while none is there. */
   #deferredTo = 0;
-  /** This host's tickets in those batches, which the log does not keep: batch → payload → tickets. */
+  /**
+   * This host's tickets in those batches, which the log does not keep: batch → payload → tickets. Bound: own payloads
+   * in batches that stay in the log, bounded by what may wait to be proposed; reading back removes them.
+   */
   readonly #tickets = new Map<number, ReadonlyMap<number, readonly number[]>>();
   /** Whether a `batches-needed` is not answered yet. */
   #isAsking = false;

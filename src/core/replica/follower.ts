@@ -31,7 +31,10 @@ export class FollowerHost {
   /** Batches of the log that the recovered state lacks. */
   readonly #replayed: readonly AcceptedBatch[];
   readonly #until: NetworkParent["at"] | undefined;
-  /** Log size → checkpoint that this host computed, oldest first. */
+  /**
+   * Log size → checkpoint that this host computed, oldest first. Bound: `dueKept` (256) sizes; the oldest is dropped,
+   * and a compared size removes those below.
+   */
   readonly #due = new Map<number, DueRecord>();
   /** The last batch taken, executed or not. */
   #last: BatchPoint;
@@ -39,7 +42,8 @@ export class FollowerHost {
   #certified: { readonly due: DueRecord; readonly leaseS: number } | undefined;
   /**
    * Certified checkpoints that execution has not reached: the nearest and the newest. If each newer one replaced the
-   * nearest, a reader that executes more slowly than publishers publish would never compare any.
+   * nearest, a reader that executes more slowly than publishers publish would never compare any. Bound: two
+   * checkpoints: the nearest and the newest.
    */
   #waiting: readonly CertifiedCheckpoint[] = [];
   #made = new StepBuilder<HostRecord, FollowerEffect>();

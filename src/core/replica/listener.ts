@@ -56,7 +56,7 @@ export interface HeardMessages {
 
 /**
  * Messages that decide which client records repeat earlier ones, and where an epoch ends. All others change trees and
- * opinions only, which a listener does not have.
+ * opinions only, which a listener does not have. Bound: constant: nine kinds.
  */
 const executedKinds: ReadonlySet<number> = new Set([
   messageKinds.append,
@@ -73,13 +73,13 @@ const executedKinds: ReadonlySet<number> = new Set([
 /** Stands for a segment of other messages: one that orders anything can end an epoch, an empty one cannot. */
 const ignoredMessage = { kind: 255, bytes: new Uint8Array(0) } as const;
 
-/** Kinds of entries of which execution only asks whether they exist. */
+/** Kinds of entries of which execution only asks whether they exist. Bound: constant: three kinds. */
 const marks: ReadonlySet<string> = new Set([
   keySpaces.evidence,
   keySpaces.offence,
   keySpaces.update,
 ]);
-/** Kinds of entries whose values it reads. */
+/** Kinds of entries whose values it reads. Bound: constant: three kinds. */
 const values: ReadonlySet<string> = new Set([
   keySpaces.conviction,
   keySpaces.readerProof,
@@ -87,7 +87,7 @@ const values: ReadonlySet<string> = new Set([
 ]);
 const nothing = new Uint8Array(0);
 
-/** The kinds of entries that a listener needs, by the first letter of their keys. */
+/** The kinds of entries that a listener needs, by the first letter of their keys. Bound: constant: six kinds. */
 const heardSpaces: ReadonlySet<string> = new Set([...marks, ...values]);
 
 /** The kind of an entry in a snapshot, and whether a {@link Listener} needs some of that kind. */
@@ -115,7 +115,12 @@ export class Listener {
   #state: MirrorState;
   /** The state before the last batch, and what the batch wrote. They are merged once all of its messages were read. */
   #before: MirrorState;
+  /** Bound: one batch: what it wrote. */
   #writes: Writes = new Map();
+  /**
+   * Bound: `appendersMax` clients with up to 64 numbers each, as hosts have them, and what the order knows of convicted
+   * hosts and administrators' decisions.
+   */
   readonly #entries = new Map<string, Uint8Array>();
 
   private constructor(network: Network, verifier: Verifier, state: MirrorState) {

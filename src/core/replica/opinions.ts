@@ -60,18 +60,25 @@ interface Open {
 /** This host's opinions on the other writers, the statements it makes of them, and the statements peers sent it. */
 export class Opinions {
   readonly #options: OpinionOptions;
+  /** Bound: the other writers; constant. */
   readonly #others: readonly Author[];
   readonly watch: Watch;
-  /** Newest statements that peers sent directly, by {@link matrixKey}. Nothing newer is known while ordering stalls. */
+  /**
+   * Newest statements that peers sent directly, by {@link matrixKey}. Nothing newer is known while ordering stalls.
+   * Bound: one statement per pair of writers; a newer one replaces it.
+   */
   readonly #told = new Map<string, SignedStatement>();
-  /** Writer → the opinion on it that was submitted last, and when. */
+  /** Writer → the opinion on it that was submitted last, and when. Bound: one per writer. */
   readonly #said = new Map<Author, { readonly opinion: Opinion; readonly atMs: number }>();
-  /** Writer → the present opinion on it, and since when. */
+  /** Writer → the present opinion on it, and since when. Bound: one per writer. */
   readonly #thought = new Map<Author, { readonly opinion: Opinion; readonly atMs: number }>();
   #open: Open | undefined;
   #serial = 0;
   #stalledToldMs = 0;
-  /** Writers that peers were told directly are not "ok", and were not told to be "ok" since. */
+  /**
+   * Writers that peers were told directly are not "ok", and were not told to be "ok" since. Bound: the writers; removed
+   * once they are "ok" again.
+   */
   readonly #complained = new Set<Author>();
 
   constructor(options: OpinionOptions, atMs: number) {

@@ -6,6 +6,10 @@ import type { AcceptedBatch, Segment, Submission } from "../consensus/index.ts";
  * one. The consensus algorithm sees a ticket of this class: all submissions that nobody waits for share ticket 0.
  */
 export class Outstanding {
+  /**
+   * Bound: own submissions that are not ordered: `pendingPayloadBytesMax`, and the blocks in flight; ordering removes
+   * them.
+   */
   readonly #open = new Map<number, { readonly ticket: number; readonly segment: Segment }>();
   #next = 1;
 

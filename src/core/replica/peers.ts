@@ -13,6 +13,7 @@ const forgivenMs = 5000;
 
 /** The linked writers, whether each has greeted this host, and how many faults it committed. */
 export class Peers {
+  /** Bound: one per writer; a lost link or too many faults removes it. */
   readonly #peers = new Map<Author, Peer>();
   /** Counted for the author, not for its link: a reconnect clears nothing. */
   readonly #faults = new Allowance<Author>({ everyMs: forgivenMs, atOnce: limits.peerFaultsMax });

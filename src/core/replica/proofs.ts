@@ -55,11 +55,18 @@ export class Proofs {
   readonly #self: Author;
   readonly #court: Court;
   readonly #get: (key: string) => Uint8Array | undefined;
-  /** Offence → a proof of it that the order lacks. */
+  /**
+   * Offence → a proof of it that the order lacks. Bound: `evidencePerHostMax` per writer, `strangerProofsMax` against
+   * others; ordering removes them, and one too long to order stays.
+   */
   readonly #pending = new Map<string, Pending>();
-  /** Writer → its misdeeds that this host has seen, oldest first. */
+  /**
+   * Writer → its misdeeds that this host has seen, oldest first. Bound: `knownMax` (1024) misdeeds per writer; the
+   * oldest is dropped.
+   */
   readonly #known = new Map<PublicKey, Set<string>>();
   readonly #strangers = new Allowance<"stranger">(strangers);
+  /** Bound: `judgedMax` (1024) verdicts on proofs of up to `rememberedBytesMax` (16 KiB); the oldest is dropped. */
   readonly #judged = new Map<Digest, Result<Verdict>>();
   #isDirty = false;
   #nextMs = Number.NEGATIVE_INFINITY;

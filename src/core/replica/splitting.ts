@@ -107,9 +107,14 @@ export class Splitting {
   readonly #self: Author;
   readonly #signer: Pick<Signer, "sign">;
   readonly #verifier: Verifier;
+  /**
+   * Bound: `plansMax` (4) per peer and for the operator, each up to `splitPlanBytesMax`; the oldest without consent
+   * makes room.
+   */
   readonly #plans = new Map<Digest, Known>();
   readonly #verified = new Allowance<Author>(verified);
   #joined: JoinRecord | undefined;
+  /** Bound: one call: the caller takes them. */
   #effects: SplitEffect[] = [];
 
   constructor(options: {

@@ -17,7 +17,10 @@ const keyOf = (digest: Digest): string => `b/${digest}`;
 /** The place of each blob. */
 export class BlobIndex {
   readonly #state: StateStore;
-  /** Cache of recently used places, since the state store is slower. */
+  /**
+   * Cache of recently used places, since the state store is slower. Bound: `placesKept` (65 536), about 10 MB; once
+   * full, it is cleared after four times as many did not fit.
+   */
   readonly #places = new Map<Digest, Place>();
   #leftOut = 0;
 

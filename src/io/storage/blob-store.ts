@@ -33,7 +33,9 @@ import { RecentBlobs } from "./recent-blobs.ts";
 import { type FileRecordLog, openRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
-/** Error codes that prove damage on the disk, unlike those of a shortage (EMFILE, ENOMEM). */
+/**
+ * Error codes that prove damage on the disk, unlike those of a shortage (EMFILE, ENOMEM). Bound: constant: three codes.
+ */
 const damageCodes: ReadonlySet<string> = new Set(["STORAGE_LOG_CORRUPT", "ENOENT", "EIO"]);
 
 /**

@@ -25,6 +25,7 @@ export interface BlobFile {
 /** Computes the digest of a blob and the checksums of its chunks while its bytes pass. */
 export class Sums {
   readonly #whole = createHash("sha256");
+  /** Bound: one number per chunk of a blob that is being received. */
   readonly #chunks: number[] = [];
   #checksum = 0;
   #filled = 0;

@@ -30,9 +30,12 @@ interface CacheParts {
  */
 export class ColdCache {
   readonly #of: CacheParts;
-  /** File → its last use, milliseconds of the monotonic clock. */
+  /**
+   * File → its last use, milliseconds of the monotonic clock. Bound: `usedMax` (4096); the least recently used is
+   * dropped.
+   */
   readonly #used = new Map<string, number>();
-  /** Ranges that are being restored. */
+  /** Ranges that are being restored. Bound: parts of files that are being read. */
   readonly #bringing = new Map<string, Promise<boolean>>();
   #givingRoom: Promise<void> = Promise.resolve();
   /** Bytes on the disk of files that are also in the bucket. */

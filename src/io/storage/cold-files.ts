@@ -34,7 +34,10 @@ export class ColdFiles {
   readonly cache: ColdCache;
   readonly #onTrouble: (why: string) => void;
   readonly #stop = new AbortController();
-  /** Files that did not come back whole. They are reported until the host is stopped for the repair. */
+  /**
+   * Files that did not come back whole. They are reported until the host is stopped for the repair. Bound: at most one
+   * per file that this host has in the bucket; kept until the host stops.
+   */
   readonly #lost = new Set<string>();
   #running: Promise<void> = Promise.resolve();
   #wake: () => void = () => undefined;

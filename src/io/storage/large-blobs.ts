@@ -56,13 +56,16 @@ export async function openLargeBlobs(directory: string, cold?: ColdFiles): Promi
 /** Receives and removes large blobs. The SHA-256 is verified before a blob is stored. */
 export class LargeBlobs {
   readonly files: LargeFiles;
-  /** Digest of a new recipe → the splice from which it was made. */
+  /**
+   * Digest of a new recipe → the splice from which it was made. Bound: `splicesMax` (1024); the least recently used is
+   * dropped.
+   */
   readonly splices: LRUCache<Digest, Splice> = new LRUCache({ max: splicesMax });
   readonly #directory: string;
   readonly #cold: ColdFiles | undefined;
   /** Partial files that {@link put} is writing. */
   readonly #uploads = new Uploads();
-  /** Blobs that are being moved to their final names. */
+  /** Blobs that are being moved to their final names. Bound: one per upload or fetch that is being completed. */
   readonly #completing = new Map<Digest, Promise<void>>();
 
   constructor(directory: string, cold: ColdFiles | undefined) {

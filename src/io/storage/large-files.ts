@@ -26,7 +26,10 @@ const chunk = limits.blobChunkBytes;
 export class LargeFiles {
   readonly #directory: string;
   readonly #cold: ColdCache | undefined;
-  /** Blobs whose checksum files are being computed again. */
+  /**
+   * Blobs whose checksum files are being computed again. Bound: blobs that are being read while their lost checksum
+   * files are made again.
+   */
   readonly #summing = new Map<Digest, Promise<void>>();
 
   constructor(directory: string, cold: ColdCache | undefined) {

@@ -76,9 +76,11 @@ export async function openRecordLog(options: RecordLogOptions): Promise<FileReco
 export class FileRecordLog implements RecordLog {
   readonly #options: RecordLogOptions;
   readonly #files: FileSystem;
+  /** Bound: one open file per `segmentBytesMax` on disk (4096 per terabyte). */
   readonly #segments: Segment[];
   /** End of the last segment, with the buffered records. */
   #offset = 0;
+  /** Bound: what one turn, or concurrent uploads (4 MiB each), append before the next sync. */
   #buffer: Uint8Array[] = [];
   /** Offset at which the buffer will be written. */
   #bufferedFrom = 0;

@@ -13,6 +13,7 @@ export interface Segment {
 
 /** Reads single records of a log. It reads ahead, for requests of the records that follow. */
 export class RecordReader {
+  /** Bound: the list of `record-log.ts`. */
   readonly #segments: readonly Segment[];
   readonly #readAlong: number;
   /** Segment and offset of the bytes in `#window`. */

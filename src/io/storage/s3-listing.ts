@@ -43,8 +43,12 @@ export async function* listObjects(
 
 /** Watches the progress of a listing. It does not rely on sorted keys, which not every service returns. */
 class Progress {
-  /** Hashes, because the service chooses the length of tokens and keys. */
+  /**
+   * Hashes, because the service chooses the length of tokens and keys. Bound: one hash per page, `pagesMax` (100 000)
+   * per listing.
+   */
   readonly #tokens = new Set<string>();
+  /** Bound: one hash per page, `pagesMax` (100 000) per listing. */
   readonly #lastKeys = new Set<string>();
   #emptyPages = 0;
   #repeatedPages = 0;

@@ -23,6 +23,7 @@ const redirectsMax = 3;
 
 /** Signs and sends requests to a bucket. Aborts those that take too long, and all of them when it is closed. */
 export class S3Requests {
+  /** Bound: the requests of the last minutes: each until its time-out, which grows with its content. */
   readonly #running = new Set<AbortController>();
   readonly #keys: () => Promise<S3Keys>;
   readonly #region: string;

@@ -54,9 +54,12 @@ export class LmdbStateStore implements StateStore {
   readonly #directory: string;
   readonly #database: StateDatabase;
   readonly #writer: WritingThread;
-  /** Entries for the next transaction. */
+  /**
+   * Entries for the next transaction. Bound: `inlineMax` (4096) entries or one second; while a thread writes, whatever
+   * is executed meanwhile.
+   */
   #waiting: Entries = new Overlay();
-  /** Entries that a thread is committing. */
+  /** Entries that a thread is committing. Bound: the batch that a thread writes; emptied once it is durable. */
   #written: Entries = new Overlay();
   #thread: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;

@@ -6,6 +6,7 @@ import { type EntryBatch, openDatabase, putEntry } from "./state-database.ts";
  * transaction, and answers once that is durable. An error ends the thread.
  */
 const database = openDatabase(String(workerData));
+/** Bound: one call: the parts of one batch, in a thread that ends with it. */
 let batches: readonly EntryBatch[] = [];
 
 parentPort?.on("message", (message: EntryBatch | "write" | "end") => {
@@ -26,6 +27,7 @@ async function write(): Promise<void> {
       });
     }
   });
+  /** Bound: one call: the parts of one batch, in a thread that ends with it. */
   batches = [];
   await database.flushed;
   parentPort?.postMessage("written");

@@ -15,6 +15,7 @@ interface Running {
 
 /** The uploads in progress, one for each file. A publisher whose connection broke tries again before the host notices. */
 export class Uploads {
+  /** Bound: one per running upload (`httpConnectionsMax`) or own fetch. */
   readonly #running = new Map<string, Running>();
 
   has(path: string): boolean {

@@ -5,6 +5,7 @@ const chunksMax = 4096;
 
 /** Cuts a byte stream into frames: the length as a big-endian u32, then the bytes. */
 export class FrameReader {
+  /** Bound: `frameBytesMax`, in at most `chunksMax` (4096) pieces, per link; a complete frame removes them. */
   #chunks: Buffer[] = [];
   #buffered = 0;
 

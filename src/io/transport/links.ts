@@ -77,15 +77,21 @@ export async function openLinks(options: {
 export class Links {
   readonly #self: Author;
   readonly #listen: { readonly host: string; readonly port: number };
+  /** Bound: the other writers; constant. */
   readonly #peers: readonly LinkPeer[];
   readonly #events: LinkEvents;
   readonly #certificate: Certificate;
   readonly #server: Server;
+  /** Bound: one per writer; a newer link replaces it, and a lost one is removed. */
   readonly #links = new Map<Author, Link>();
+  /** Bound: one per writer. */
   readonly #timers = new Map<Author, NodeJS.Timeout>();
+  /** Bound: one time per writer. */
   readonly #bannedUntil = new Map<Author, number>();
   readonly #adopted = new Allowance<Author>(linksOfPeer);
+  /** Bound: one connection per dialled writer; removed when it closes. */
   readonly #connecting = new Set<TLSSocket>();
+  /** Bound: `strangersMax` (64) sockets for `handshakeMs` (5 s); the oldest is destroyed. */
   readonly #unproven = new Set<Socket>();
   #livenessTimer: NodeJS.Timeout | undefined;
   #sessions = 0;

@@ -15,11 +15,13 @@ function oneAnOrigin(hosts: readonly Host[]): readonly Host[] {
 
 /** Tells when a host died, came back, or serves a new state. */
 export class Watch {
+  /** Bound: `followedMax` (24) hosts whose events the page follows. */
   readonly #sources = new Map<string, EventSource>();
   /** Whether there was news since the last {@link next}, and what waits for some. */
   #hasNews = false;
   /** The newest proven height, and how often each host had news since. */
   #height = 0;
+  /** Bound: the hosts that are followed. */
   readonly #told = new Map<string, number>();
   #wake: () => void = () => undefined;
 
