@@ -1,7 +1,7 @@
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { type Net, startNet, until } from "../test/support/net.ts";
+import { type Net, startNet, until } from "../test/support/hosts/net.ts";
 import type { LoadOrder, LoadResult } from "./load.ts";
 import { usageOf } from "./usage.ts";
 

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { homeOf, loadGenesis } from "../src/app/config/index.ts";
+import { homeOf, loadGenesis } from "../src/app/host/config/index.ts";
 import type { Network } from "../src/core/committee/index.ts";
 import { Ed25519Verifier, type Signer, sha256 } from "../src/core/crypto/index.ts";
 import { dagConfigOf } from "../src/core/dag/index.ts";

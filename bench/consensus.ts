@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { appendVia } from "../test/support/load.ts";
-import type { Net } from "../test/support/net.ts";
+import { appendVia } from "../test/support/hosts/load.ts";
+import type { Net } from "../test/support/hosts/net.ts";
 import { cheater, light, measure, saturated, warmed } from "./broadcast.ts";
 
 /** Result of one algorithm at one task. All algorithms are measured in the same run. */

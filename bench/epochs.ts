@@ -4,14 +4,15 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { appendMessages, hopsFrom, tailMessages } from "../src/app/client/index.ts";
+import { appendMessages, tailMessages } from "../src/app/client/broadcast/index.ts";
+import { hopsFrom } from "../src/app/client/trees/index.ts";
 import { encode } from "../src/core/codec/index.ts";
 import { sha256Text } from "../src/core/crypto/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";
-import { hopChain } from "../test/support/hop-chain.ts";
-import { joinerOf } from "../test/support/joiner.ts";
-import { type HostProcess, type Net, startNet, until } from "../test/support/net.ts";
-import { startTuned } from "../test/support/repute.ts";
+import { joinerOf } from "../test/support/hosts/joiner.ts";
+import { type HostProcess, type Net, startNet, until } from "../test/support/hosts/net.ts";
+import { startTuned } from "../test/support/hosts/repute.ts";
+import { hopChain } from "../test/support/mirror/hop-chain.ts";
 
 /** Effect of an epoch's end on clients that send messages meanwhile. */
 export interface BoundaryRow {

@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePorts } from "../src/app/setup/ports.ts";
+import { freePorts } from "../src/app/host/setup/ports.ts";
 import { endChild, endsWithUs } from "../test/support/children.ts";
-import { until } from "../test/support/net.ts";
+import { until } from "../test/support/hosts/net.ts";
 
 /** Three nodes of etcd, read linearizably, for comparison: a store that tolerates crashes but no liars. */
 export interface Etcd {

@@ -1,6 +1,6 @@
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type HostProcess, type Net, startNet, until } from "../test/support/net.ts";
+import { type HostProcess, type Net, startNet, until } from "../test/support/hosts/net.ts";
 import { median } from "./median.ts";
 
 /** Waiting time of a publisher, a reader and a client while one of four writers is healthy, or fails in some way. */

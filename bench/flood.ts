@@ -7,11 +7,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
-import { createTestnet } from "../src/app/setup/index.ts";
+import { createTestnet } from "../src/app/host/setup/index.ts";
 import { type Digest, limits } from "../src/core/base/index.ts";
 import { sha256 } from "../src/core/crypto/index.ts";
-import { type HostProcess, Net } from "../test/support/net.ts";
-import { publisherOf } from "../test/support/publisher.ts";
+import { type HostProcess, Net } from "../test/support/hosts/net.ts";
+import { publisherOf } from "../test/support/mirror/publisher.ts";
 import type { FlooderData } from "./flooder.ts";
 import { median } from "./median.ts";
 

@@ -9,8 +9,8 @@ import { Agent, request } from "undici";
 import { fields, optional, read, type Shape, text } from "../src/core/codec/index.ts";
 import { commitRangeShape } from "../src/core/dag/commit-range.ts";
 import type { CommitRange } from "../src/core/dag/index.ts";
-import { type HostProcess, type Net, startNet, until } from "../test/support/net.ts";
-import { type Publisher, publisherOf } from "../test/support/publisher.ts";
+import { type HostProcess, type Net, startNet, until } from "../test/support/hosts/net.ts";
+import { type Publisher, publisherOf } from "../test/support/mirror/publisher.ts";
 import { usageOf } from "./usage.ts";
 
 const MiB = 2 ** 20;

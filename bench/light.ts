@@ -4,9 +4,9 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { aptBelow } from "../test/support/apt.ts";
-import { LightProcess } from "../test/support/light.ts";
-import { type Net, startNet } from "../test/support/net.ts";
+import { aptBelow } from "../test/support/clients/apt.ts";
+import { LightProcess } from "../test/support/hosts/light.ts";
+import { type Net, startNet } from "../test/support/hosts/net.ts";
 import { needTools } from "../test/support/tools.ts";
 
 const run = promisify(execFile);

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { performance } from "node:perf_hooks";
-import { appendMessages } from "../src/app/client/index.ts";
+import { appendMessages } from "../src/app/client/broadcast/index.ts";
 
 /** Parameters of a load process, as JSON in argv. */
 export interface LoadOrder {

@@ -1,6 +1,6 @@
 import { parseArgs } from "node:util";
-import { algorithms } from "../src/app/genesis/index.ts";
-import { note, sayJson, sayTable } from "../src/cli/output.ts";
+import { algorithms } from "../src/app/shared/genesis/index.ts";
+import { note, sayJson, sayTable } from "../src/cli/lib/output.ts";
 import { benchBroadcast, benchSoak } from "./broadcast.ts";
 import { benchCommand } from "./command.ts";
 import { benchConsensus } from "./consensus.ts";

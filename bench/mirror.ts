@@ -8,7 +8,7 @@ import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { type Net, startNet, until } from "../test/support/net.ts";
+import { type Net, startNet, until } from "../test/support/hosts/net.ts";
 import { median } from "./median.ts";
 import { has, RsyncMirrors } from "./rsync.ts";
 

@@ -1,9 +1,9 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { Appender, appendMessages } from "../src/app/client/index.ts";
-import { loadGenesis } from "../src/app/config/index.ts";
+import { Appender, appendMessages } from "../src/app/client/broadcast/index.ts";
+import { loadGenesis } from "../src/app/host/config/index.ts";
 import { newKey } from "../src/io/files/index.ts";
-import { type Net, startNet } from "../test/support/net.ts";
+import { type Net, startNet } from "../test/support/hosts/net.ts";
 import { median } from "./median.ts";
 import { ranS } from "./usage.ts";
 

@@ -4,9 +4,9 @@ import { mkdir, mkdtemp, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createTestnet } from "../src/app/setup/index.ts";
-import { type HostProcess, Net, until } from "../test/support/net.ts";
-import { publisherOf } from "../test/support/publisher.ts";
+import { createTestnet } from "../src/app/host/setup/index.ts";
+import { type HostProcess, Net, until } from "../test/support/hosts/net.ts";
+import { publisherOf } from "../test/support/mirror/publisher.ts";
 import { has, RsyncMirrors } from "./rsync.ts";
 import { ranS, usageOf } from "./usage.ts";
 

@@ -2,9 +2,9 @@ import { cp, mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { EpochTrust } from "../src/app/client/index.ts";
-import { HttpWay, type ServerOf } from "../src/app/registers/index.ts";
-import { createTestnet } from "../src/app/setup/index.ts";
+import { HttpWay, type ServerOf } from "../src/app/client/registers/index.ts";
+import { EpochTrust } from "../src/app/client/trees/index.ts";
+import { createTestnet } from "../src/app/host/setup/index.ts";
 import { defined } from "../src/core/base/index.ts";
 import type { Network } from "../src/core/committee/index.ts";
 import type { Signer } from "../src/core/crypto/index.ts";
@@ -20,10 +20,10 @@ import {
 import { signTogether } from "../src/core/register/together.ts";
 import { loadKeyFile } from "../src/io/files/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";
-import { joinerOf } from "../test/support/joiner.ts";
-import { Net, startNet, until } from "../test/support/net.ts";
-import { type Publisher, publisherOf } from "../test/support/publisher.ts";
-import { RegisterLoad } from "../test/support/register-load.ts";
+import { joinerOf } from "../test/support/hosts/joiner.ts";
+import { Net, startNet, until } from "../test/support/hosts/net.ts";
+import { type Publisher, publisherOf } from "../test/support/mirror/publisher.ts";
+import { RegisterLoad } from "../test/support/registers/register-load.ts";
 import { hasEtcd, startEtcd } from "./etcd.ts";
 
 /** Result of one task. `expectedMs` is what the model of `docs/protocol/registers.md` predicts. */

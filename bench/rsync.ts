@@ -3,7 +3,7 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { freePorts } from "../src/app/setup/ports.ts";
+import { freePorts } from "../src/app/host/setup/ports.ts";
 import { endChild, endsWithUs } from "../test/support/children.ts";
 
 const run = promisify(execFile);

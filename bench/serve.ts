@@ -4,8 +4,8 @@ import { chmod, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { startNet, until } from "../test/support/net.ts";
-import { startNginx } from "../test/support/nginx.ts";
+import { startNet, until } from "../test/support/hosts/net.ts";
+import { startNginx } from "../test/support/http/nginx.ts";
 import { has } from "./rsync.ts";
 import { usageOf } from "./usage.ts";
 

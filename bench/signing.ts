@@ -1,9 +1,9 @@
 import { join } from "node:path";
-import { Appender } from "../src/app/client/index.ts";
-import { loadGenesis } from "../src/app/config/index.ts";
+import { Appender } from "../src/app/client/broadcast/index.ts";
+import { loadGenesis } from "../src/app/host/config/index.ts";
 import { newKey } from "../src/io/files/index.ts";
-import { put } from "../test/support/ecosystem.ts";
-import { type Net, startNet } from "../test/support/net.ts";
+import { put } from "../test/support/clients/ecosystem.ts";
+import { type Net, startNet } from "../test/support/hosts/net.ts";
 import { median } from "./median.ts";
 
 /** What it costs that the writers sign files with a key that they hold together. */

@@ -1,12 +1,12 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { appendMessages } from "../src/app/client/index.ts";
+import { appendMessages } from "../src/app/client/broadcast/index.ts";
 import type { Digest } from "../src/core/base/index.ts";
 import { sha256 } from "../src/core/crypto/index.ts";
 import { applyChanges, type Change, DirectoryStore, lookup } from "../src/core/mirror/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";
-import { startNet, until } from "../test/support/net.ts";
+import { startNet, until } from "../test/support/hosts/net.ts";
 import { usageOf } from "./usage.ts";
 
 /** Cost of changing ten paths in a tree of `entries` files. */

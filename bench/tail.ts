@@ -1,8 +1,12 @@
-import { BroadcastReader } from "../src/app/broadcast/index.ts";
-import { appendMessages, type LoggedMessage, tailMessages } from "../src/app/client/index.ts";
-import { loadGenesis } from "../src/app/config/index.ts";
+import {
+  appendMessages,
+  BroadcastReader,
+  type LoggedMessage,
+  tailMessages,
+} from "../src/app/client/broadcast/index.ts";
+import { loadGenesis } from "../src/app/host/config/index.ts";
 import { Ed25519Verifier } from "../src/core/crypto/index.ts";
-import { startNet } from "../test/support/net.ts";
+import { startNet } from "../test/support/hosts/net.ts";
 import { startTestNetwork } from "../testing/network/index.ts";
 
 /** One row of the table. */

@@ -5,8 +5,8 @@ import { type AddressInfo, connect, createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { startNet } from "../test/support/net.ts";
-import { publisherOf } from "../test/support/publisher.ts";
+import { startNet } from "../test/support/hosts/net.ts";
+import { publisherOf } from "../test/support/mirror/publisher.ts";
 
 /** Large files from a publisher whose line is slower than those between the writers. */
 export interface UplinkRow {

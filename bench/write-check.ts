@@ -1,8 +1,8 @@
 import { Author } from "../src/core/base/index.ts";
 import { messageKinds, type OrderedMessage, signAppend } from "../src/core/mirror/index.ts";
+import { fakeSigner } from "../test/support/consensus/dag-world.ts";
 import { cpuMs } from "../test/support/cpu-time.ts";
-import { fakeSigner } from "../test/support/dag-world.ts";
-import { group, held, noise, put, Replica, update } from "../test/support/mirror-replica.ts";
+import { group, held, noise, put, Replica, update } from "../test/support/mirror/mirror-replica.ts";
 import { median } from "./median.ts";
 
 /** Execution of one batch at protocol versions 1 and 2, without signatures, disk and network. */

@@ -140,7 +140,7 @@ const server = await build({
     testing: "dist/testing/network/index.js",
     // Modules of threads. The code that starts them looks for them beside itself.
     "state-writer": "dist/src/io/storage/state-writer.js",
-    "hash-file": "dist/src/app/client/hash-file.js",
+    "hash-file": "dist/src/app/client/trees/publish/hash-file.js",
     worker: "dist/sim/worker.js",
   },
   splitting: true,
@@ -157,11 +157,11 @@ for (const platform of sodiumPlatforms)
 for (const platform of ["node", "browser"])
   await build({
     ...shared,
-    entryPoints: ["dist/src/app/browser/index.js"],
+    entryPoints: ["dist/src/app/client/browser/index.js"],
     outfile: join(out, "client", `${platform}.js`),
     platform,
     ...(platform === "browser"
-      ? { alias: { "node:crypto": "./dist/src/app/browser/crypto.js" } }
+      ? { alias: { "node:crypto": "./dist/src/app/client/browser/crypto.js" } }
       : {}),
   });
 await buildConsole(shared);

@@ -14,7 +14,7 @@ export async function consoleText(shared, plugins = []) {
     build({
       ...shared,
       entryPoints: ["dist/src/page/console/main.js"],
-      alias: { "node:crypto": "./dist/src/app/browser/crypto.js" },
+      alias: { "node:crypto": "./dist/src/app/client/browser/crypto.js" },
       platform: "browser",
       format: "iife",
       minify: true,
@@ -48,6 +48,6 @@ export async function consoleText(shared, plugins = []) {
 /** Writes the page beside the code that serves it, bundled or not. */
 export async function buildConsole(shared) {
   const page = await consoleText(shared);
-  for (const directory of ["dist/smalti", "dist/src/app/gateway"])
+  for (const directory of ["dist/smalti", "dist/src/app/host/gateway/pages"])
     writeFileSync(`${root}${directory}/console.html`, page);
 }

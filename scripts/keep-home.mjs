@@ -1,4 +1,4 @@
-// Keeps a small network as a release wrote it, for test/io/released-homes.test.ts: node scripts/keep-home.mjs NAME MAIN.
+// Keeps a small network as a release wrote it, for test/app/store/released-homes.test.ts: node scripts/keep-home.mjs NAME MAIN.
 // MAIN is the built command line of that release (dist/smalti/main.js in its checkout), NAME its commit.
 import { execFileSync, spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";

@@ -7,6 +7,7 @@
 import { spawn, spawnSync } from "node:child_process";
 import {
   cpSync,
+  existsSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -19,7 +20,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { mutants } from "../sim/mutants.mjs";
+import { mutants } from "../sim/mutants/mutants.mjs";
 
 const { values } = parseArgs({
   options: {
@@ -70,10 +71,10 @@ writeFileSync(runnerFile, seedRunner);
 
 /** Returns the simulated worlds that run the code of a source file. */
 function worldsOf(file = "") {
-  if (/\/registers?\//.test(file)) return [{ registers: true }];
+  if (/\/register(s|-server)?\//.test(file)) return [{ registers: true }];
   if (/core\/pbft/.test(file)) return [{ consensus: "pbft" }, { consensus: "collector" }];
   if (
-    /core\/(committee|proof)|succession|app\/store\/(state-transfer|rewind|execute-again|rebuild|epoch-trail|contested)/.test(
+    /core\/(committee|proof)|succession|app\/host\/store\/\w+\/(state-transfer|rewind|execute-again|rebuild|epoch-trail|contested)/.test(
       file,
     )
   )
@@ -114,141 +115,34 @@ async function byWalk() {
   return undefined;
 }
 
-function unitFiles(directory) {
-  return readdirSync(join(work, directory))
-    .filter(
-      (name) => name.endsWith(".test.js") && !["docs.test.js", "mutants.test.js"].includes(name),
-    )
+/** Lists the built tests below a folder of `test`. */
+function testsIn(folder) {
+  const directory = join("dist/test", folder);
+  if (!existsSync(join(work, directory))) return [];
+  return readdirSync(join(work, directory), { recursive: true })
+    .filter((name) => name.endsWith(".test.js"))
     .map((name) => join(directory, name));
 }
 
-/** Source files → the tests nearest to them, quickest first. These run before all others. */
-const near = [
-  [/io\/signatures|crypto\/signature|browser\/crypto/, ["signatures"]],
-  [
-    /side-by-side|turns|blob-fetcher|small-content|server-pool/,
-    ["slow-sources", "content-fetcher"],
-  ],
-  [
-    /large-intake|lent-answers|client\/overlap|arriving-blobs/,
-    ["large-intake", "arriving-blobs", "content-swarm"],
-  ],
-  [/codec\/canonical|mirror\/directory-node/, ["directory-reads"]],
-  [/committee\/configuration/, ["stored-membership"]],
-  [/hash-pool/, ["hash-pool"]],
-  [/publish-desk/, ["publish-desk", "desk-room"]],
-  [/storage\/state-store/, ["ports", "state-store"]],
-  [/base\/overlay/, ["overlay"]],
-  [/bare-requests/, ["bare-requests"]],
-  [/content-swarm|replication\/offers/, ["content-swarm"]],
-  [/joint|signings|secret\/(numbers|frost)/, ["frost", "joint-key"]],
-  [/embargo|core\/secret/, ["embargo", "dealing"]],
-  [
-    /storage\/(recipe|draft-recipe|large-|receiving|cold-)/,
-    ["recipes", "blob-store", "cold-files"],
-  ],
-  [/\/registers?\//, ["register-server", "register-attacks", "register-desk", "registers"]],
-  [/store\/(rebuild|epoch-trail|index-history)/, ["epoch-trail", "epochs"]],
-  [
-    /store\/(state-transfer|rewind|execute-again|fraction)/,
-    ["state-transfer", "refounding", "epochs"],
-  ],
-  [
-    /committee|proof|succession|checkpoint|mirror\/(membership|administration|ending)|outstanding|executor/,
-    [
-      "membership",
-      "proof",
-      "refounding",
-      "rights",
-      "genesis",
-      "snapshot-name",
-      "state-transfer",
-      "epochs",
-    ],
-  ],
-  [/core\/(durability|mirror\/directory)/, ["durability"]],
-  [/core\/(broadcast|mirror\/holding)|walk-trees/, ["holding", "broadcast", "spreading", "swarm"]],
-  [
-    /core\/pbft/,
-    [
-      "pbft-lost-disk",
-      "pbft-questions",
-      "votes",
-      "view-timer",
-      "agreement",
-      "faulty-primary",
-      "pbft",
-    ],
-  ],
-  [
-    /core\/(dag|consensus)/,
-    [
-      "block-validity",
-      "order-time",
-      "dag-figures",
-      "dag-mutants",
-      "commit-range",
-      "dag-refusals",
-      "dag-attacks",
-      "dag-order",
-      "pacing",
-      "dag-jump",
-      "catch-up-signing",
-      "host-parts",
-      "conformance",
-      "one-cheater",
-    ],
-  ],
-  [
-    /core\/replica/,
-    ["host-parts", "writer-host", "follower", "splitting", "opinion", "execute", "dag-attacks"],
-  ],
-  [
-    /core\/mirror/,
-    [
-      "execute",
-      "append",
-      "quota",
-      "rights",
-      "publisher-bounds",
-      "mirror",
-      "writer-host",
-      "host-parts",
-      "embargo",
-      "joint-key",
-    ],
-  ],
-  [/core\/(opinion|accountability)/, ["opinion", "evidence", "opinion-traps"]],
-  [/core\/split/, ["splitting"]],
-  [/epoch-keys/, ["key-files"]],
-  [/core\/(codec|crypto|base)/, ["foundation", "mirror"]],
-  [/app\/loop/, ["host-loop"]],
-  [/app\/import/, ["import", "odd-sources", "reach"]],
-  [/app\/(client|light)/, ["client-parts", "answers", "exchange", "local-tree", "hanging-server"]],
-  [/app\/(gateway|pace|publishing)/, ["waiters", "outflow", "pipelines", "send-blob", "desk-room"]],
-  [
-    /app\/(replication|retention)/,
-    ["content-fetcher", "past-fetcher", "follow-answers", "retainer"],
-  ],
-  [/io\/transport/, ["links", "frames"]],
-  [/^io|^app/, ["host-store", "guard-file", "record-log", "state-store", "blob-store", "ports"]],
-];
+/** Returns the folder of `test` for the module of a source file: `app/host/store/…` is tested in `app/store`. */
+function testFolderOf(file) {
+  return file
+    .replace(/^app\/(host|client|shared)\//, "app/")
+    .split("/", 2)
+    .join("/");
+}
 
-/** Returns the first test that fails, if any. */
-async function byTests(file = "", named = undefined) {
+/** Returns the first test that fails, if any. The tests of the bug's own module run first. */
+async function byTests(file = undefined, named = undefined) {
   if (named !== undefined) return redOf([`dist/test/${named}.test.js`]);
-  const all = ["core", "io"].flatMap((room) => unitFiles(`dist/test/${room}`));
-  const played = unitFiles("dist/test/sim");
-  const [, names] = near.find(([place]) => place.test(file)) ?? [undefined, []];
-  const first = names.flatMap((name) =>
-    [...all, ...played].filter((path) => path.endsWith(`/${name}.test.js`)),
-  );
-  const rest = all.filter((path) => !first.includes(path));
-  for (const path of first) {
+  const near = file === undefined ? [] : testsIn(testFolderOf(file));
+  for (const path of near) {
     const red = await redOf([path]);
     if (red !== undefined) return red;
   }
-  return values.by === "near" ? undefined : redOf(rest);
+  if (values.by === "near") return undefined;
+  const all = ["core", "io", "app", "cli", "page"].flatMap(testsIn);
+  return redOf(all.filter((path) => !near.includes(path)));
 }
 
 /** Returns the first test of `files` that fails, if any. One that hangs, as a bug may cause, has failed. */

@@ -86,6 +86,7 @@ function nodeOf(version) {
 const longest = [
   ...[
     "joint-key",
+    "threshold-key",
     "conformance",
     "rolling-upgrade",
     "clients",
@@ -97,7 +98,7 @@ const longest = [
     "receipts",
   ],
   ...["split", "registers", "epochs", "releases", "delta", "start", "hostile-names", "refounding"],
-  ...["adversaries", "seeds", "one-cheater", "crash-matrix", "joint-signers", "passing-on"],
+  ...["adversaries", "seeds", "one-cheater", "crash-matrix", "threshold-signers", "passing-on"],
 ].map((name) => `${name}.test.js`);
 const rank = (file) => {
   const place = longest.indexOf(basename(file));
@@ -111,6 +112,13 @@ function dealt(files, count) {
   return lists;
 }
 
+/** The folders of `test` with unit tests. The first two use neither the clock nor the network. */
+const unitFolders = ["core", "repo", "io", "app", "cli", "page"];
+const isIn = (folders) => (file) =>
+  folders.some((name) => file.startsWith(join("dist", "test", name, "/")));
+const isUnit = isIn(unitFolders);
+const isPure = isIn(unitFolders.slice(0, 2));
+
 /** These need a process of their own: importers replace the HTTP client that a bucket uses, and all tests draw ports. */
 const alone = /\/(s3-bucket|free-ports)\.test\.js$/;
 const filesPerProcess = 8;
@@ -122,9 +130,8 @@ const filesPerProcess = 8;
  */
 function together(files) {
   const directory = mkdtempSync(join(work, "suite-"));
-  const isIn = (name) => (file) => file.startsWith(join("dist", "test", name));
-  const pure = files.filter(isIn("core"));
-  const shared = files.filter((file) => isIn("io")(file) && !alone.test(file));
+  const pure = files.filter(isPure);
+  const shared = files.filter((file) => isUnit(file) && !isPure(file) && !alone.test(file));
   const others = files.filter((file) => !pure.includes(file) && !shared.includes(file));
   return [
     ...dealt(pure, availableParallelism() + 1),
@@ -237,8 +244,8 @@ async function suiteTo(say, [title, files, options = {}]) {
 
 /** Files that `npm test` leaves out: they are slow for what they find, or need tools that few people have. */
 const slow = [
-  /\/core\/(dag-jump|marks)\.test\.js$/,
-  /\/io\/(free-ports|import|import-(apt|git|npm|pypi|rsync))\.test\.js$/,
+  /\/(dag-jump|marks)\.test\.js$/,
+  /\/(free-ports|import|import-(apt|git|npm|pypi|rsync))\.test\.js$/,
   /\/sim\/(adversaries|crash-matrix|epochs|impossible|one-cheater|power-cut)\.test\.js$/,
   /\/sim\/(registers|situations|swarm|twins)\.test\.js$/,
 ];
@@ -250,8 +257,8 @@ const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.te
 
 /** Long computations, which ask little of Node. `npm run test:all` does not repeat them just for another version. */
 const computing = [
-  /\/(agreeing|conformance|dag-order|faulty-leader|joint-key|listener|pbft|register-attacks)\.test\.js$/,
-  /\/(dag-mutants|evidence|joint-signers|publisher-bounds|register-server)\.test\.js$/,
+  /\/(agreeing|conformance|dag-order|faulty-leader|threshold-key|listener|pbft|register-attacks)\.test\.js$/,
+  /\/(dag-mutants|evidence|threshold-signers|publisher-bounds|register-server)\.test\.js$/,
   /\/(dkg|embargo-resharing|execution-fuzz)\.test\.js$/,
 ];
 
@@ -262,7 +269,7 @@ const usualNode = what === "all" ? nodeOf(newestNode) : process.execPath;
 /** Hundreds of processes load the same code. Newer Nodes can keep it compiled. */
 const manyProcesses = { more: { NODE_COMPILE_CACHE: join(work, "compiled") } };
 
-const small = ["src", "test/core", "test/io"].flatMap(testFiles);
+const small = unitFolders.flatMap((name) => testFiles(join("test", name)));
 const simulated = testFiles("test/sim");
 const walks = "dist/test/walk/walk.test.js";
 const isSlow = (file) => slow.some((one) => one.test(file));
@@ -274,8 +281,6 @@ const included = (files) =>
   files.filter((file) =>
     isQuick ? !isSlow(file) : what === "long" || isSlow(file) || draws(file),
   );
-
-const isPure = (file) => file.startsWith(join("dist", "test", "core"));
 
 if (isQuick || what === "long")
   await steps(

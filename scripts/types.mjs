@@ -13,7 +13,7 @@ const built = (path) => join(root, "dist", path);
 const bundle = await rollup({
   input: {
     index: built("src/index.d.ts"),
-    client: built("src/app/browser/index.d.ts"),
+    client: built("src/app/client/browser/index.d.ts"),
     conformance: built("testing/conformance/index.d.ts"),
     testing: built("testing/network/index.d.ts"),
   },

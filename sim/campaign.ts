@@ -1,4 +1,4 @@
-import { describePlan, type PlanOptions, planOf } from "./plan.ts";
+import { describePlan, type PlanOptions, planOf } from "./consensus/plan.ts";
 import { inThreads } from "./threads.ts";
 
 /** A seed, and what is fixed in its plan instead of drawn. */

@@ -1,6 +1,6 @@
-export { adversaries } from "./adversaries.ts";
-export { attempts, drawAttempt, Servers } from "./attempts.ts";
-export { SimBlobStore } from "./blob-store.ts";
+export { adversaries } from "./adversaries/adversaries.ts";
+export { malloryTricks } from "./adversaries/mallory.ts";
+export { allSchedules } from "./adversaries/schedules.ts";
 export {
   type CampaignResult,
   campaign,
@@ -9,20 +9,9 @@ export {
   type SeedResult,
   seedsFrom,
 } from "./campaign.ts";
-export { Clients } from "./clients.ts";
-export { signaturesOf } from "./crypto.ts";
-export { diskFaults, SimDisk } from "./disk.ts";
-export { EpochHost } from "./epoch-host.ts";
-export { drawEpoch } from "./epoch-picture.ts";
-export { refound } from "./epoch-refound.ts";
-export { type EpochOutcome, runEpochs } from "./epoch-run.ts";
-export { EpochWorld } from "./epoch-world.ts";
-export { playFlp, type Undecided } from "./flp.ts";
-export { isLinearizable, type Operation } from "./linearizable.ts";
-export { Liveness } from "./liveness.ts";
-export { malloryTricks } from "./mallory.ts";
-export { decodeMessage, encodeMessage, type PeerMessage } from "./messages.ts";
-export { SimNetwork } from "./network.ts";
+export { Clients } from "./consensus/clients.ts";
+export { Liveness } from "./consensus/liveness.ts";
+export { decodeMessage, encodeMessage, type PeerMessage } from "./consensus/messages.ts";
 export {
   type AdversaryName,
   adversaryNames,
@@ -37,21 +26,38 @@ export {
   planOf,
   type Trouble,
   troubles,
-} from "./plan.ts";
-export { type Played, play, situationDetector } from "./play.ts";
-export type { Note } from "./realm.ts";
-export { RegisterRogue, registerTricks } from "./register-rogue.ts";
-export { type RegisterOutcome, runRegisters } from "./register-run.ts";
-export { RegisterWorld } from "./register-world.ts";
-export { type Outcome, runPlan } from "./run.ts";
-export { Scheduler } from "./scheduler.ts";
-export { allSchedules } from "./schedules.ts";
-export { commandOf, shrink } from "./shrink.ts";
-export { type Letter, letters, type Situation, type Stage, situations } from "./situations.ts";
-export { neverReached } from "./sometimes.ts";
-export { SimStateStore } from "./stores.ts";
-export { Swarm, type SwarmOptions } from "./swarm.ts";
-export { drawSwarm, measureSwarm } from "./swarm-measure.ts";
-export { drawSpread } from "./swarm-picture.ts";
-export { Timeline } from "./timeline.ts";
-export { World } from "./world.ts";
+} from "./consensus/plan.ts";
+export type { Note } from "./consensus/realm.ts";
+export { type Outcome, runPlan } from "./consensus/run.ts";
+export { commandOf, shrink } from "./consensus/shrink.ts";
+export { World } from "./consensus/world.ts";
+export { EpochHost } from "./epochs/epoch-host.ts";
+export { refound } from "./epochs/epoch-refound.ts";
+export { type EpochOutcome, runEpochs } from "./epochs/epoch-run.ts";
+export { EpochWorld } from "./epochs/epoch-world.ts";
+export { SimBlobStore } from "./kernel/blob-store.ts";
+export { signaturesOf } from "./kernel/crypto.ts";
+export { diskFaults, SimDisk } from "./kernel/disk.ts";
+export { isLinearizable, type Operation } from "./kernel/linearizable.ts";
+export { SimNetwork } from "./kernel/network.ts";
+export { Scheduler } from "./kernel/scheduler.ts";
+export { neverReached } from "./kernel/sometimes.ts";
+export { SimStateStore } from "./kernel/stores.ts";
+export { attempts, drawAttempt, Servers } from "./pictures/attempts.ts";
+export { drawEpoch } from "./pictures/epoch-picture.ts";
+export { playFlp, type Undecided } from "./pictures/flp.ts";
+export { type Played, play, situationDetector } from "./pictures/play.ts";
+export {
+  type Letter,
+  letters,
+  type Situation,
+  type Stage,
+  situations,
+} from "./pictures/situations.ts";
+export { drawSpread } from "./pictures/swarm-picture.ts";
+export { Timeline } from "./pictures/timeline.ts";
+export { RegisterRogue, registerTricks } from "./registers/register-rogue.ts";
+export { type RegisterOutcome, runRegisters } from "./registers/register-run.ts";
+export { RegisterWorld } from "./registers/register-world.ts";
+export { Swarm, type SwarmOptions } from "./swarm/swarm.ts";
+export { drawSwarm, measureSwarm } from "./swarm/swarm-measure.ts";

@@ -1,10 +1,10 @@
 import { parentPort } from "node:worker_threads";
+import { runSchedules, type SchedulesJob } from "./adversaries/schedules.ts";
 import { type Job, nothing, type SeedReport } from "./campaign.ts";
-import { runEpochs } from "./epoch-run.ts";
-import { planOf } from "./plan.ts";
-import { runRegisters } from "./register-run.ts";
-import { runPlan } from "./run.ts";
-import { runSchedules, type SchedulesJob } from "./schedules.ts";
+import { planOf } from "./consensus/plan.ts";
+import { runPlan } from "./consensus/run.ts";
+import { runEpochs } from "./epochs/epoch-run.ts";
+import { runRegisters } from "./registers/register-run.ts";
 
 /** Runs the jobs of a campaign in a thread, one after the other. An error ends the thread and is reported there. */
 parentPort?.on("message", async (job: Job | SchedulesJob) =>

@@ -4,15 +4,27 @@
  * @packageDocumentation
  */
 export {
+  Appender,
+  appendMessages,
   BroadcastReader,
+  type LoggedMessage,
   type ReaderOptions,
+  tailMessages,
+  tailOfAny,
   type VerifiedMessage,
-} from "./app/broadcast/index.ts";
+} from "./app/client/broadcast/index.ts";
+export {
+  checkRegisterReceipt,
+  type ProvenRegister,
+  type ReadRegister,
+  type RegisterClient,
+  registersOf,
+  type WrittenRegister,
+  writeRegisterReceipt,
+} from "./app/client/registers/index.ts";
 export {
   AbsentError,
-  Appender,
   ApprovalNeededError,
-  appendMessages,
   ConflictError,
   changePublisher,
   ExportError,
@@ -22,7 +34,6 @@ export {
   type HighWaterMark,
   type Lie,
   type LocalLeaf,
-  type LoggedMessage,
   MarkFile,
   type MarkStore,
   MirrorClient,
@@ -36,32 +47,21 @@ export {
   ServerError,
   StaleError,
   scanDirectory,
-  tailMessages,
-  tailOfAny,
   type VerifiedHead,
   type VerifiedReceipt,
   verifyHead,
   verifyReceipt,
-} from "./app/client/index.ts";
-export { type Config, loadGenesis, version } from "./app/config/index.ts";
+} from "./app/client/trees/index.ts";
+export { type Config, loadGenesis, version } from "./app/host/config/index.ts";
+export { type RunningNode, startNode } from "./app/host/node/index.ts";
+export { createTestnet, type Testnet, type TestnetOptions } from "./app/host/setup/index.ts";
 export {
   ConfigError,
   formatGenesis,
   type LoadedNetwork as Network,
   type LoadedTrust as Trust,
   parseGenesis,
-} from "./app/genesis/index.ts";
-export { type RunningNode, startNode } from "./app/node/index.ts";
-export {
-  checkRegisterReceipt,
-  type ProvenRegister,
-  type ReadRegister,
-  type RegisterClient,
-  registersOf,
-  type WrittenRegister,
-  writeRegisterReceipt,
-} from "./app/registers/index.ts";
-export { createTestnet, type Testnet, type TestnetOptions } from "./app/setup/index.ts";
+} from "./app/shared/genesis/index.ts";
 export type { Genesis } from "./core/committee/index.ts";
 export { Ed25519Verifier, type Signer, type Verifier } from "./core/crypto/index.ts";
 export type { Change, Entry, Leaf } from "./core/mirror/index.ts";

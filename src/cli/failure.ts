@@ -1,6 +1,6 @@
-import { pc } from "./colours.ts";
-import { keepEvidence } from "./context.ts";
-import { exitCodeOf, note } from "./output.ts";
+import { pc } from "./lib/colours.ts";
+import { keepEvidence } from "./lib/context.ts";
+import { exitCodeOf, note } from "./lib/output.ts";
 
 /** What to do about an error that does not say so itself. */
 function hintFor(error: unknown): string | undefined {

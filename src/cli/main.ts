@@ -1,8 +1,8 @@
 #!/usr/bin/env node
 // Not through the room's index.ts, which would load all of the room.
-import { version } from "../app/config/version.ts";
+import { version } from "../app/host/config/version.ts";
 import { optimiseLater } from "./cold-code.ts";
-import { exitCodes } from "./exit-codes.ts";
+import { exitCodes } from "./lib/exit-codes.ts";
 import { helpText } from "./overview.ts";
 
 // Without a listener, Node opens its debugger at this signal, and every local user could read the keys through it.

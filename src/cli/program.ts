@@ -1,9 +1,9 @@
 import { Command, CommanderError } from "commander";
 // Not through the room's index.ts: see main.ts.
-import { version } from "../app/config/version.ts";
-import { exitCodes } from "./exit-codes.ts";
-import { printable } from "./printable.ts";
-import { redactSecrets } from "./redact.ts";
+import { version } from "../app/host/config/version.ts";
+import { exitCodes } from "./lib/exit-codes.ts";
+import { printable } from "./lib/printable.ts";
+import { redactSecrets } from "./lib/redact.ts";
 
 /**
  * Runs one command among the verbs that `define` adds. Sets the exit code of the process after help and usage errors, and

@@ -1,7 +1,7 @@
 import { tellFailure } from "./failure.ts";
 import { parse } from "./program.ts";
-import { publishCommand } from "./publish-commands.ts";
-import { fileCommands } from "./tree-commands.ts";
+import { publishCommand } from "./trees/publish-commands.ts";
+import { fileCommands } from "./trees/tree-commands.ts";
 
 /** Runs a verb that publishes or reads trees, as `run.ts` would. */
 export async function run(args: readonly string[]): Promise<void> {

@@ -1,6 +1,12 @@
 import { parseArgs } from "node:util";
-import { mutants, rows, slowMutants, withoutWeakRung } from "../support/dag-rows.ts";
-import { disagreement, type Outcome, optionsOf, type Row, trial } from "../support/dag-trial.ts";
+import { mutants, rows, slowMutants, withoutWeakRung } from "../support/consensus/dag-rows.ts";
+import {
+  disagreement,
+  type Outcome,
+  optionsOf,
+  type Row,
+  trial,
+} from "../support/consensus/dag-trial.ts";
 
 /**
  * Searches for two views of one DAG that disagree, or that differ from the reference model.

@@ -1,5 +1,5 @@
 import { inspect, parseArgs } from "node:util";
-import { expected, fuzzExecution, summary } from "../support/execution-fuzz/run.ts";
+import { expected, fuzzExecution, summary } from "../support/mirror/execution-fuzz/run.ts";
 
 /**
  * Fuzzes execution and the judge with correctly signed messages:

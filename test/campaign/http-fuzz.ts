@@ -1,10 +1,10 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { HttpFuzzer } from "../support/http-fuzz.ts";
-import { startNet } from "../support/net.ts";
-import { publisherOf } from "../support/publisher.ts";
-import { fetchRaw, rssMiB } from "../support/raw-http.ts";
+import { startNet } from "../support/hosts/net.ts";
+import { HttpFuzzer } from "../support/http/http-fuzz.ts";
+import { fetchRaw, rssMiB } from "../support/http/raw-http.ts";
+import { publisherOf } from "../support/mirror/publisher.ts";
 
 /**
  * Fuzzes the public HTTP services of a writer and a reader: npm run fuzz -- http [--seconds 60] [--seed N] [--requests N]

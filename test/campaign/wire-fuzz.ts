@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { fuzz } from "../support/wire-fuzz.ts";
+import { fuzz } from "../support/consensus/wire-fuzz.ts";
 
 /**
  * Fuzzes the frames that a peer can send to a writer: npm run fuzz -- [--seconds 60] [--seed N] [--frames N] [--keep]

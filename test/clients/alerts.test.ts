@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { startNet } from "../support/net.ts";
+import { startNet } from "../support/hosts/net.ts";
 import { needTools, runTool } from "../support/tools.ts";
 
 const operating = fileURLToPath(new URL("../../../docs/operating/", import.meta.url));

@@ -4,11 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import type { Ecosystem, Got } from "../support/ecosystem.ts";
-import { ecosystems } from "../support/ecosystems.ts";
-import { FaultyMirror, type MirrorFault, mirrorFaults } from "../support/faulty-mirror.ts";
-import { LightProcess } from "../support/light.ts";
-import { type Net, startNet } from "../support/net.ts";
+import type { Ecosystem, Got } from "../support/clients/ecosystem.ts";
+import { ecosystems } from "../support/clients/ecosystems.ts";
+import { LightProcess } from "../support/hosts/light.ts";
+import { type Net, startNet } from "../support/hosts/net.ts";
+import { FaultyMirror, type MirrorFault, mirrorFaults } from "../support/http/faulty-mirror.ts";
 import { isLong, isQuick } from "../support/scope.ts";
 import { needing, needTools } from "../support/tools.ts";
 

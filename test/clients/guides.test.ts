@@ -6,11 +6,11 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { main } from "../support/cli.ts";
-import { contentOf, put } from "../support/ecosystem.ts";
-import { ecosystems } from "../support/ecosystems.ts";
-import { sumdbKey } from "../support/go-sumdb.ts";
-import { LightProcess } from "../support/light.ts";
-import { type Net, startNet, until } from "../support/net.ts";
+import { contentOf, put } from "../support/clients/ecosystem.ts";
+import { ecosystems } from "../support/clients/ecosystems.ts";
+import { sumdbKey } from "../support/clients/go-sumdb.ts";
+import { LightProcess } from "../support/hosts/light.ts";
+import { type Net, startNet, until } from "../support/hosts/net.ts";
 import { needTools, runTool, type Tool } from "../support/tools.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));

@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { put } from "../support/ecosystem.ts";
-import { ecosystems } from "../support/ecosystems.ts";
-import { joinerOf } from "../support/joiner.ts";
-import { type HostProcess, type Net, startNet, until } from "../support/net.ts";
-import { isRootRemembered } from "../support/publishing.ts";
+import { put } from "../support/clients/ecosystem.ts";
+import { ecosystems } from "../support/clients/ecosystems.ts";
+import { joinerOf } from "../support/hosts/joiner.ts";
+import { type HostProcess, type Net, startNet, until } from "../support/hosts/net.ts";
+import { isRootRemembered } from "../support/hosts/publishing.ts";
 import { isLong } from "../support/scope.ts";
 import { needing, needTools, runTool, type Tool } from "../support/tools.ts";
 

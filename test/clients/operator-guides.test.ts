@@ -4,10 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { contentOf, put } from "../support/ecosystem.ts";
-import { ecosystems } from "../support/ecosystems.ts";
-import { Machines, type Terminal } from "../support/machines.ts";
-import { follow, Page } from "../support/page.ts";
+import { contentOf, put } from "../support/clients/ecosystem.ts";
+import { ecosystems } from "../support/clients/ecosystems.ts";
+import { follow, Page } from "../support/clients/page.ts";
+import { Machines, type Terminal } from "../support/hosts/machines.ts";
 import { needTools } from "../support/tools.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
@@ -250,7 +250,7 @@ function operators(): void {
     const [, FILE = ""] = /\/([^/]+) lacks 1 signature/.exec(said) ?? [];
     send(FILE, administrator, second);
     await follow(second, page.next("second administrator"), { FILE });
-    // The other way to sign, which test/system/refound-together.test.ts goes.
+    // The other way to sign, which test/system/committee/refound-together.test.ts goes.
     assert.match(page.next("administrators").join("\n"), /--with/);
     const waits = await follow(administrator, page.next("administrator"));
     const sign = new Page("docs/operating/keys.md").inText("smalti member sign");

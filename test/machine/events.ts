@@ -1,4 +1,4 @@
-import { EventQueue } from "../../sim/event-queue.ts";
+import { EventQueue } from "../../sim/kernel/event-queue.ts";
 
 let lives = 0;
 

@@ -1,10 +1,10 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { loadGenesis } from "../../src/app/config/index.ts";
-import { createTestnet } from "../../src/app/setup/index.ts";
+import { loadGenesis } from "../../src/app/host/config/index.ts";
+import { createTestnet } from "../../src/app/host/setup/index.ts";
 import { Ed25519Verifier } from "../../src/core/crypto/index.ts";
-import { backup } from "../walk/backup.ts";
+import { backup } from "../walk/steps/backup.ts";
 import type { Ground } from "../walk/world.ts";
 import { play } from "./events.ts";
 import { copyStores, cutOff, MachineHost, newDisks, setClock, smalti } from "./hosts.ts";

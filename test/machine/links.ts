@@ -1,4 +1,4 @@
-import type { Outside } from "../../src/app/node/index.ts";
+import type { Outside } from "../../src/app/host/node/index.ts";
 import type { Author, LinkName, PublicKey } from "../../src/core/base/index.ts";
 import { type Life, life, plan, trueMs } from "./events.ts";
 import { Way } from "./sockets.ts";

@@ -35,7 +35,7 @@ function* chosen(): Generator<readonly [number, Walk]> {
 // Loading a module takes real time, in which the simulated one would go on.
 await Promise.all([
   ...verbModules.map(({ load }) => load()),
-  import("../../src/app/import/index.ts"),
+  import("../../src/app/shared/import/index.ts"),
   import("../../src/cli/failure.ts"),
   import("../../testing/faults/index.ts"),
 ]);

@@ -4,9 +4,9 @@ import "./install.ts";
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { BroadcastReader } from "../../src/app/broadcast/index.ts";
-import { Appender, EpochTrust, fetchSkips } from "../../src/app/client/index.ts";
-import { Archive } from "../../src/app/store/index.ts";
+import { Appender, BroadcastReader } from "../../src/app/client/broadcast/index.ts";
+import { EpochTrust, fetchSkips } from "../../src/app/client/trees/index.ts";
+import { Archive } from "../../src/app/host/store/index.ts";
 import { verbModules } from "../../src/cli/verbs.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import { type LogLeaf, signAppend, stateKeys } from "../../src/core/mirror/index.ts";
@@ -18,7 +18,7 @@ import { simulated } from "./ground.ts";
 // Loading a module takes real time, in which the simulated one would go on.
 await Promise.all([
   ...verbModules.map(({ load }) => load()),
-  import("../../src/app/import/index.ts"),
+  import("../../src/app/shared/import/index.ts"),
   import("../../src/cli/failure.ts"),
   import("../../testing/faults/index.ts"),
 ]);

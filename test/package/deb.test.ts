@@ -13,7 +13,7 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { Page } from "../support/page.ts";
+import { Page } from "../support/clients/page.ts";
 import { needTools, runTool } from "../support/tools.ts";
 
 const project = fileURLToPath(new URL("../../..", import.meta.url));

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { planOf, runPlan } from "../../sim/index.ts";
-import { smalti } from "../support/net.ts";
+import { smalti } from "../support/hosts/net.ts";
 import { unlessAll, whenAll } from "../support/scope.ts";
 
 for (const [seed, when] of [

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { drawEpoch, EpochWorld, refound } from "../../sim/index.ts";
-import { hopsIn, madeSnapshot, snapshotHere } from "../../src/app/store/index.ts";
+import { hopsIn, madeSnapshot, snapshotHere } from "../../src/app/host/store/index.ts";
 import { decode, encode, type Value } from "../../src/core/codec/index.ts";
 import {
   decodeConfiguration,

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { RegisterWorld, runRegisters } from "../../sim/index.ts";
-import type { RegisterHost } from "../../sim/register-host.ts";
-import type { RegisterClient } from "../../src/app/registers/index.ts";
+import type { RegisterHost } from "../../sim/registers/register-host.ts";
+import type { RegisterClient } from "../../src/app/client/registers/index.ts";
 import type { Digest } from "../../src/core/base/index.ts";
 import {
   answerTransfer,

@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { appendFile, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import type { EpochReport, HostStatus } from "../../src/app/gateway/index.ts";
-import { freePorts } from "../../src/app/setup/ports.ts";
-import { joinerOf } from "../support/joiner.ts";
-import { type HostProcess, Net, until } from "../support/net.ts";
-import { turnWith, unpackRelease } from "../support/released.ts";
+import type { EpochReport, HostStatus } from "../../src/app/host/gateway/index.ts";
+import { freePorts } from "../../src/app/host/setup/ports.ts";
+import { joinerOf } from "../support/hosts/joiner.ts";
+import { type HostProcess, Net, until } from "../support/hosts/net.ts";
+import { turnWith, unpackRelease } from "../support/hosts/released.ts";
 
 /** One network lives through everything that smalti does, in real processes. Each step needs the ones before. */
 describe("the story of a network", () => {

@@ -20,7 +20,7 @@ export const whenLong = isLong ? {} : { skip: "npm run test:long" };
 /** Options of a test that looks at Linux itself. */
 export const onLinux = process.platform === "linux" ? {} : { skip: "Linux only" };
 
-/** Whether tests run only to show which code they reach (`test/core/marks.test.ts`). A few cases are enough then. */
+/** Whether tests run only to show which code they reach (`test/repo/marks.test.ts`). A few cases are enough then. */
 export const isForCoverage = process.env["NODE_V8_COVERAGE"] !== undefined;
 
 /** How many cases a test draws in a quick, an ordinary and a long run. */

@@ -1,4 +1,4 @@
-import type { LoadedTrust } from "../../src/app/genesis/index.ts";
+import type { LoadedTrust } from "../../src/app/shared/genesis/index.ts";
 
 export interface ObservedHost {
   readonly name: string;

@@ -1,6 +1,6 @@
 import type { MirrorEvent } from "../../src/core/mirror/index.ts";
 import type { ObservedWorld } from "./observed-world.ts";
-import { ShareLiar } from "./share-liar.ts";
+import { ShareLiar } from "./steps/share-liar.ts";
 import type { Replica, Submission, Tap, TapListener } from "./tap.ts";
 import { isAboutShares, Transcript } from "./transcript.ts";
 

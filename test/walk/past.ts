@@ -1,4 +1,4 @@
-import type { StepName, WalkStep } from "./steps.ts";
+import type { StepName, WalkStep } from "./steps/steps.ts";
 import type { Walk } from "./walk.ts";
 import type { Setting } from "./world.ts";
 

@@ -1,8 +1,8 @@
-import { type RunningNode, startNode } from "../../src/app/node/index.ts";
-import { freePorts } from "../../src/app/setup/ports.ts";
+import { type RunningNode, startNode } from "../../src/app/host/node/index.ts";
+import { freePorts } from "../../src/app/host/setup/ports.ts";
 import { startTestNetwork } from "../../testing/network/index.ts";
-import { smalti } from "../support/net.ts";
-import { backup } from "./backup.ts";
+import { smalti } from "../support/hosts/net.ts";
+import { backup } from "./steps/backup.ts";
 import type { Ground, WalkHost } from "./world.ts";
 
 function hostOf(of: Pick<WalkHost, "name" | "url" | "home">): WalkHost {

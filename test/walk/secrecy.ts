@@ -10,8 +10,8 @@ import {
   writeElement,
   writeMultiple,
 } from "../../src/core/crypto/index.ts";
-import { openedUpdates } from "../../src/core/mirror/embargo-terms.ts";
-import { aboutDealing, isKind, type KeyMessage } from "../../src/core/mirror/joint-word.ts";
+import { openedUpdates } from "../../src/core/mirror/embargo/embargo-terms.ts";
+import { aboutDealing, isKind, type KeyMessage } from "../../src/core/mirror/threshold/messages.ts";
 import {
   deriveShareKey,
   type HolderKey,

@@ -1,5 +1,6 @@
 import { type Digest, toHex } from "../../src/core/base/index.ts";
-import type { Seal } from "../../src/core/mirror/embargo-state.ts";
+import type { Seal } from "../../src/core/mirror/embargo/embargo-state.ts";
+import type { SignedWord } from "../../src/core/mirror/embargo/share-message.ts";
 import {
   decodeSeal,
   messageKinds,
@@ -8,7 +9,6 @@ import {
   type SignedJointWord,
   stateKeys,
 } from "../../src/core/mirror/index.ts";
-import type { SignedWord } from "../../src/core/mirror/share-word.ts";
 import type { Replica, Submission } from "./tap.ts";
 
 const kinds: readonly number[] = [messageKinds.joint, messageKinds.share, messageKinds.shareKeys];

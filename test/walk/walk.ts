@@ -1,18 +1,18 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { BroadcastReader } from "../../src/app/broadcast/index.ts";
-import type { MirrorClient } from "../../src/app/client/index.ts";
+import { BroadcastReader } from "../../src/app/client/broadcast/index.ts";
+import type { MirrorClient } from "../../src/app/client/trees/index.ts";
 import { limits, Prng, protocolVersions } from "../../src/core/base/index.ts";
 import { until } from "../support/until.ts";
-import { disturb } from "./accidents.ts";
-import { compareBucket } from "./buckets.ts";
-import { compareEmbargoes } from "./embargoes.ts";
 import { Observer } from "./observer.ts";
-import { compareRegisters } from "./registers.ts";
 import { assertSecrecy } from "./secrecy.ts";
 import { assertEpochsClosed, assertIdle, assertVerdict } from "./settled.ts";
-import { silence } from "./share-lies.ts";
-import { drawSecretSteps, drawSteps, operationOf, type WalkStep } from "./steps.ts";
+import { disturb } from "./steps/accidents.ts";
+import { compareBucket } from "./steps/buckets.ts";
+import { compareEmbargoes } from "./steps/embargoes.ts";
+import { compareRegisters } from "./steps/registers.ts";
+import { silence } from "./steps/share-lies.ts";
+import { drawSecretSteps, drawSteps, operationOf, type WalkStep } from "./steps/steps.ts";
 import { type Ground, isShareLie, type Setting, sameText, World } from "./world.ts";
 
 const lies = ["corrupt", "stale", "withhold", "forget", "drip"] as const;

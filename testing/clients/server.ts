@@ -1,6 +1,6 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import { bulkHead } from "../../src/app/http/index.ts";
+import { bulkHead } from "../../src/app/shared/http/index.ts";
 import { type Digest, isDigest, toBase64 } from "../../src/core/base/index.ts";
 import { encode } from "../../src/core/codec/index.ts";
 import { decodeStateBody, MissingNodeError } from "../../src/core/mirror/index.ts";

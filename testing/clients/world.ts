@@ -1,5 +1,5 @@
-import { signaturesOf } from "../../sim/crypto.ts";
-import { formatGenesis, parseGenesis } from "../../src/app/genesis/index.ts";
+import { signaturesOf } from "../../sim/kernel/crypto.ts";
+import { formatGenesis, parseGenesis } from "../../src/app/shared/genesis/index.ts";
 import { type Digest, defined, Height, limits } from "../../src/core/base/index.ts";
 import {
   configurationDigest,

@@ -1,6 +1,6 @@
 import { Scheduler, SimBlobStore, SimDisk, SimStateStore, signaturesOf } from "../../sim/index.ts";
-import { HostLoop, type LaterEffect, type LoopClock } from "../../src/app/loop/index.ts";
-import { type HostStore, openHostStore } from "../../src/app/store/index.ts";
+import { HostLoop, type LaterEffect, type LoopClock } from "../../src/app/host/loop/index.ts";
+import { type HostStore, openHostStore } from "../../src/app/host/store/index.ts";
 import { type Author, Prng } from "../../src/core/base/index.ts";
 import { type Network, networkOf } from "../../src/core/committee/index.ts";
 import { type AcceptedBatch, type Algorithm, segmentOf } from "../../src/core/consensus/index.ts";

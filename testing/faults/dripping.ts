@@ -1,5 +1,5 @@
 import type { ServerResponse } from "node:http";
-import type { Outside } from "../../src/app/node/index.ts";
+import type { Outside } from "../../src/app/host/node/index.ts";
 import { limits } from "../../src/core/base/index.ts";
 
 /** Requests for content by its digest: many small blobs, a large one, or a part of one. */

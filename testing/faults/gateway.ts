@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { createServer, type Server } from "node:net";
-import type { Outside, Served } from "../../src/app/node/index.ts";
+import type { Outside, Served } from "../../src/app/host/node/index.ts";
 import { possessionAnswer, signPossession } from "../../src/core/accountability/index.ts";
 import { type Digest, Height, ok, toBase64 } from "../../src/core/base/index.ts";
 import { messagesOf, type Segment, segmentOf } from "../../src/core/consensus/index.ts";

@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { homeOf, type LieKind, loadConfig, loadGenesis } from "../../src/app/config/index.ts";
-import { type Outside, outside } from "../../src/app/node/index.ts";
+import { homeOf, type LieKind, loadConfig, loadGenesis } from "../../src/app/host/config/index.ts";
+import { type Outside, outside } from "../../src/app/host/node/index.ts";
 import { Ed25519Verifier, type Signer } from "../../src/core/crypto/index.ts";
 import { dagConfigOf } from "../../src/core/dag/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";

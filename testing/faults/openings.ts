@@ -1,4 +1,4 @@
-import type { Outside } from "../../src/app/node/index.ts";
+import type { Outside } from "../../src/app/host/node/index.ts";
 import type { Author, LinkName } from "../../src/core/base/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
 import { encodePayload, segmentOf } from "../../src/core/consensus/index.ts";

@@ -1,4 +1,4 @@
-import type { Served } from "../../src/app/node/index.ts";
+import type { Served } from "../../src/app/host/node/index.ts";
 import { fail, ok, type Result } from "../../src/core/base/index.ts";
 import { epochOf } from "../../src/core/committee/index.ts";
 import { Ed25519Verifier, type Signer } from "../../src/core/crypto/index.ts";

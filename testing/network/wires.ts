@@ -1,4 +1,4 @@
-import type { Outside } from "../../src/app/node/index.ts";
+import type { Outside } from "../../src/app/host/node/index.ts";
 import type { Author, LinkName } from "../../src/core/base/index.ts";
 import { over } from "../faults/over.ts";
 

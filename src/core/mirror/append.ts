@@ -23,8 +23,8 @@ import {
 } from "../codec/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
 import { stateKeys } from "./keys.ts";
-import { bodyOf, idOf, readSigned, type Signed, signBody } from "./signed.ts";
 import type { MirrorState } from "./state.ts";
+import { bodyOf, idOf, readSigned, type Signed, signBody } from "./update/signed.ts";
 
 /**
  * Application messages of one client under a sequence number that it uses once. A writer may order a record more than

@@ -10,15 +10,9 @@ import {
 } from "../base/index.ts";
 import { encode } from "../codec/index.ts";
 import { configurationDigest } from "../committee/index.ts";
-import { type AboutHost, onEvidence, onOpinion, onOrigin, onPardon } from "./about-hosts.ts";
-import { Administration } from "./administration.ts";
 import { type Appended, onAppend, readAppend } from "./append.ts";
-import type { ChangeList } from "./changes.ts";
-import { DirectoryStore } from "./directory.ts";
-import type { NodeReader } from "./directory-node.ts";
-import { isReleased } from "./embargo-terms.ts";
-import { Embargoes, isEditAllowed, type Released } from "./embargoes.ts";
-import type { EncodedChanges } from "./encoded-changes.ts";
+import { isReleased } from "./embargo/embargo-terms.ts";
+import { Embargoes, isEditAllowed, type Released } from "./embargo/embargoes.ts";
 import type {
   Executed,
   MirrorConfig,
@@ -27,13 +21,39 @@ import type {
   OrderedBatch,
   OrderedMessage,
 } from "./execution.ts";
-import { JointKeys } from "./joint-keys.ts";
+import { Administration } from "./governance/administration.ts";
+import {
+  type AboutHost,
+  onEvidence,
+  onOpinion,
+  onOrigin,
+  onPardon,
+} from "./governance/convictions.ts";
 import { stateKeys } from "./keys.ts";
 import type { OutcomeCode } from "./leaves.ts";
 import { Ledger } from "./ledger.ts";
-import { isPlainTreeName, isTreeName, unsealedTreeName } from "./path.ts";
-import { recordingHistory } from "./path-history.ts";
-import { roomFor } from "./pending.ts";
+import { encodeOutcome } from "./records.ts";
+import type { SkipSet } from "./skip-set.ts";
+import type { BatchTask } from "./skips.ts";
+import { hourOf, type MirrorState, type PendingUpdate, waitedMs } from "./state.ts";
+import { JointKeys } from "./threshold/dkg.ts";
+import { onShareKeys } from "./threshold/share-keys.ts";
+import {
+  isJointKey,
+  isOwnConflict,
+  rulesInForce,
+  unsignedUntil,
+} from "./threshold/signature-wait.ts";
+import type { SignedTogether } from "./threshold/signings.ts";
+import type { ChangeList } from "./tree/changes.ts";
+import { DirectoryStore } from "./tree/directory.ts";
+import type { NodeReader } from "./tree/directory-node.ts";
+import type { EncodedChanges } from "./tree/encoded-changes.ts";
+import { isPlainTreeName, isTreeName, unsealedTreeName } from "./tree/path.ts";
+import { recordingHistory } from "./tree/path-history.ts";
+import { applyingChanges } from "./tree/tree.ts";
+import { PublishingBudget } from "./update/commit-budget.ts";
+import { roomFor } from "./update/pending.ts";
 import {
   forbiddenPath,
   makeRoomFor,
@@ -43,16 +63,7 @@ import {
   type Policy,
   quotaOf,
   withApproval,
-} from "./policy.ts";
-import { PublishingBudget } from "./publishing-room.ts";
-import { encodeOutcome } from "./records.ts";
-import { onShareKeys } from "./share-keys.ts";
-import { isJointKey, isOwnConflict, rulesInForce, unsignedUntil } from "./signature-wait.ts";
-import type { SignedTogether } from "./signings.ts";
-import type { SkipSet } from "./skip-set.ts";
-import type { BatchTask } from "./skips.ts";
-import { hourOf, type MirrorState, type PendingUpdate, waitedMs } from "./state.ts";
-import { applyingChanges } from "./tree.ts";
+} from "./update/policy.ts";
 import {
   messageKinds,
   readApproval,
@@ -62,7 +73,7 @@ import {
   signedIn,
   type UpdateRecord,
   updateOf,
-} from "./update.ts";
+} from "./update/update.ts";
 import type { WriteCheck } from "./write-check.ts";
 
 /** Work that every message counts as, in the units of `Steps`: the verification of one signature. */

@@ -2,16 +2,16 @@ import type { Author, Digest, Height, PublicKey, RuleContext } from "../base/ind
 import type { EpochConfiguration, SnapshotRef } from "../committee/index.ts";
 import type { Algorithm } from "../consensus/index.ts";
 import type { Verifier } from "../crypto/index.ts";
-import type { HostEvent, HostJudge } from "./about-hosts.ts";
 import type { Appended } from "./append.ts";
-import type { EncodedChanges } from "./encoded-changes.ts";
-import type { SignedJointWord } from "./joint-word.ts";
+import type { SignedWord } from "./embargo/share-message.ts";
+import type { HostEvent, HostJudge } from "./governance/convictions.ts";
 import type { OutcomeCode } from "./leaves.ts";
 import type { DueRecord, HeightRecord } from "./records.ts";
-import type { SignedWord } from "./share-word.ts";
 import type { SkipLeaf, Skipped } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
-import type { ChangesRef, SignedUpdate } from "./update.ts";
+import type { SignedJointWord } from "./threshold/messages.ts";
+import type { EncodedChanges } from "./tree/encoded-changes.ts";
+import type { ChangesRef, SignedUpdate } from "./update/update.ts";
 
 /** One ordered message, with the writer whose block carried it. The mirror does not know how it was ordered. */
 export interface OrderedMessage {

@@ -1,10 +1,10 @@
 import { assert, hasRule } from "../base/index.ts";
-import { MissingNodeError } from "./directory-node.ts";
 import { type Executing, Execution } from "./execute.ts";
 import type { Executed, MirrorConfig, MirrorView, OrderedBatch } from "./execution.ts";
 import { SkipSet } from "./skip-set.ts";
 import type { ExecutionUnit } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
+import { MissingNodeError } from "./tree/directory-node.ts";
 import { UnreadableWriteError, WriteCheck } from "./write-check.ts";
 
 interface Environment {

@@ -1,5 +1,3 @@
-export { type Conviction, offenceKey } from "./about-hosts.ts";
-export { endsAt } from "./administration.ts";
 export {
   type Appended,
   type AppendRecord,
@@ -13,43 +11,24 @@ export {
   signAppend,
   storedNumbers,
 } from "./append.ts";
-export {
-  blobsOf,
-  type Change,
-  type ChangeList,
-  changesDigest,
-  decodeChanges,
-  encodeChanges,
-  encodingChanges,
-} from "./changes.ts";
-export { DirectoryStore } from "./directory.ts";
-export {
-  type DirectoryNode,
-  directoriesIn,
-  MissingNodeError,
-  type NodeReader,
-  nodeBytesMax,
-  nodeDigest,
-  readNode,
-} from "./directory-node.ts";
-export { decodeSeal, type Embargo, hasShare } from "./embargo-state.ts";
+export { decodeSeal, type Embargo, hasShare } from "./embargo/embargo-state.ts";
 export {
   contentKeyOf,
   newEmbargo,
   newTime,
   openedUpdateIds,
   releasedMark,
-} from "./embargo-terms.ts";
-export { embargoRefusal, pendingShare, resharedIn, termsOf } from "./embargoes.ts";
-export { EncodedChanges } from "./encoded-changes.ts";
+} from "./embargo/embargo-terms.ts";
+export { embargoRefusal, pendingShare, resharedIn, termsOf } from "./embargo/embargoes.ts";
 export {
-  chunksDigest,
-  type Entry,
-  fingerprint,
-  type Leaf,
-  type NamedEntry,
-  sameLeaf,
-} from "./entry.ts";
+  encodeWord,
+  isWordSigned,
+  isWordTrue,
+  readShareWord,
+  type SignedWord,
+  signDealt,
+  signShown,
+} from "./embargo/share-message.ts";
 export type { Executing } from "./execute.ts";
 export type {
   Executed,
@@ -61,42 +40,8 @@ export type {
   OrderedMessage,
   Writes,
 } from "./execution.ts";
-export { readFetchRequest, signFetchRequest } from "./fetch-request.ts";
-export { executing } from "./guard.ts";
-export { Holding } from "./holding.ts";
-export { liarAbout } from "./joint-evidence.ts";
-export { JointHolder, signaturesFor, type Want } from "./joint-holder.ts";
-export {
-  decodeCustody,
-  decodeSignedCheckpoint,
-  decodeSigning,
-} from "./joint-state.ts";
-export {
-  dealOwnedKey,
-  encodeJointWord,
-  isDkgMessage,
-  isJointWordSigned,
-  type JointSaying,
-  readJointWord,
-  type SignedJointWord,
-  signersOf,
-  signingKeysOf,
-} from "./joint-word.ts";
-export { decryptShare, holderAmong, type KeyShare } from "./key-dealer.ts";
-export { senderFault } from "./key-sender.ts";
-export { type Sharings, sessionsOf, sharingId, sharingsOf } from "./key-sessions.ts";
-export { hashedPath, keySpaces, padded, stateKeys } from "./keys.ts";
-export {
-  decodeLeaf,
-  decodeStateBody,
-  encodeLeaf,
-  encodeStateBody,
-  type LogLeaf,
-  type OutcomeCode,
-  type StateBody,
-  stateDigest,
-} from "./leaves.ts";
-export { withLeaf } from "./ledger.ts";
+export { endsAt } from "./governance/administration.ts";
+export { type Conviction, offenceKey } from "./governance/convictions.ts";
 export {
   decide,
   encodeErased,
@@ -111,28 +56,20 @@ export {
   signChange,
   signProposed,
   withSignatures,
-} from "./membership.ts";
+} from "./governance/membership.ts";
+export { executing } from "./guard.ts";
+export { hashedPath, keySpaces, padded, stateKeys } from "./keys.ts";
 export {
-  exportCollisions,
-  isPlainTreeName,
-  isTreeName,
-  nameFault,
-  parsePath,
-  parseTreePath,
-  sealedTreeName,
-  unsealedTreeName,
-} from "./path.ts";
-export {
-  forbiddenPath,
-  isTreePattern,
-  mayApprove,
-  mayRegister,
-  mayWrite,
-  missingApprovals,
-  type Policy,
-  policyDigest,
-  quotaOf,
-} from "./policy.ts";
+  decodeLeaf,
+  decodeStateBody,
+  encodeLeaf,
+  encodeStateBody,
+  type LogLeaf,
+  type OutcomeCode,
+  type StateBody,
+  stateDigest,
+} from "./leaves.ts";
+export { withLeaf } from "./ledger.ts";
 export {
   type ConvictionRecord,
   type DueRecord,
@@ -143,42 +80,6 @@ export {
   type HeightRecord,
   type OutcomeRecord,
 } from "./records.ts";
-export { RegistryWait } from "./registry-wait.ts";
-export {
-  announceShareKeys,
-  encodeShareKeys,
-  isRegistryComplete,
-  readShareKeys,
-  recipientsIn,
-} from "./share-keys.ts";
-export type { ShareKeys } from "./share-keys-codec.ts";
-export {
-  encodeWord,
-  isWordSigned,
-  isWordTrue,
-  readShareWord,
-  type SignedWord,
-  signDealt,
-  signShown,
-} from "./share-word.ts";
-export {
-  isCovered,
-  isSignature,
-  type KeyRule,
-  logRule,
-  madeBeside,
-  noRule,
-  readRule,
-  rulesFor,
-  rulesOn,
-  type SignatureForm,
-  type SigningRule,
-  signatureForms,
-  signingRules,
-  unsignedNarinfo,
-  writeRule,
-} from "./signing-rules.ts";
-export { messagesAtOnce } from "./signings.ts";
 export type { SkipLeaf } from "./skips.ts";
 export {
   decodeState,
@@ -203,6 +104,93 @@ export {
   type SnapshotRecord,
   snapshotRef,
 } from "./state-snapshot.ts";
+export { decryptShare, holderAmong, type KeyShare } from "./threshold/key-dealer.ts";
+export { liarAbout } from "./threshold/key-evidence.ts";
+export { senderFault } from "./threshold/key-sender.ts";
+export { type Sharings, sessionsOf, sharingId, sharingsOf } from "./threshold/key-sessions.ts";
+export {
+  decodeCustody,
+  decodeSignedCheckpoint,
+  decodeSigning,
+} from "./threshold/key-state.ts";
+export {
+  dealOwnedKey,
+  encodeJointWord,
+  isDkgMessage,
+  isJointWordSigned,
+  type JointSaying,
+  readJointWord,
+  type SignedJointWord,
+  signersOf,
+  signingKeysOf,
+} from "./threshold/messages.ts";
+export { RegistryWait } from "./threshold/registry-wait.ts";
+export {
+  announceShareKeys,
+  encodeShareKeys,
+  isRegistryComplete,
+  readShareKeys,
+  recipientsIn,
+} from "./threshold/share-keys.ts";
+export type { ShareKeys } from "./threshold/share-keys-codec.ts";
+export { JointHolder, signaturesFor, type Want } from "./threshold/shareholder.ts";
+export {
+  isCovered,
+  isSignature,
+  type KeyRule,
+  logRule,
+  madeBeside,
+  noRule,
+  readRule,
+  rulesFor,
+  rulesOn,
+  type SignatureForm,
+  type SigningRule,
+  signatureForms,
+  signingRules,
+  unsignedNarinfo,
+  writeRule,
+} from "./threshold/signing-rules.ts";
+export { messagesAtOnce } from "./threshold/signings.ts";
+export {
+  blobsOf,
+  type Change,
+  type ChangeList,
+  changesDigest,
+  decodeChanges,
+  encodeChanges,
+  encodingChanges,
+} from "./tree/changes.ts";
+export { DirectoryStore } from "./tree/directory.ts";
+export {
+  type DirectoryNode,
+  directoriesIn,
+  MissingNodeError,
+  type NodeReader,
+  nodeBytesMax,
+  nodeDigest,
+  readNode,
+} from "./tree/directory-node.ts";
+export { EncodedChanges } from "./tree/encoded-changes.ts";
+export {
+  chunksDigest,
+  type Entry,
+  fingerprint,
+  type Leaf,
+  type NamedEntry,
+  sameLeaf,
+} from "./tree/entry.ts";
+export { Holding } from "./tree/holding.ts";
+export {
+  exportCollisions,
+  isPlainTreeName,
+  isTreeName,
+  nameFault,
+  parsePath,
+  parseTreePath,
+  sealedTreeName,
+  unsealedTreeName,
+} from "./tree/path.ts";
 export {
   applyChanges,
   type Descent,
@@ -211,7 +199,19 @@ export {
   differences,
   leavesOf,
   lookup,
-} from "./tree.ts";
+} from "./tree/tree.ts";
+export { readFetchRequest, signFetchRequest } from "./update/fetch-request.ts";
+export {
+  forbiddenPath,
+  isTreePattern,
+  mayApprove,
+  mayRegister,
+  mayWrite,
+  missingApprovals,
+  type Policy,
+  policyDigest,
+  quotaOf,
+} from "./update/policy.ts";
 export {
   type ChangesRef,
   encodeHeld,
@@ -231,4 +231,4 @@ export {
   type UpdateSource,
   updateBody,
   updateOf,
-} from "./update.ts";
+} from "./update/update.ts";

@@ -7,7 +7,7 @@ export function padded(value: number): string {
 }
 
 /**
- * First letter of the keys of each kind. `app/store/keys.ts` has those of the host's log. `b` and `f` belong to the blobs
+ * First letter of the keys of each kind. `app/host/store/keys.ts` has those of the host's log. `b` and `f` belong to the blobs
  * (`io/storage`).
  */
 export const keySpaces = {
@@ -83,7 +83,7 @@ export const stateKeys = {
   begun: "meta/begun",
   /** The heights whose content is kept here. */
   kept: "meta/kept",
-  /** The trees that are complete here, and those taken on because others lack them: see `app/retention/holdings.ts`. */
+  /** The trees that are complete here, and those taken on because others lack them: see `app/host/retention/holdings.ts`. */
   holding: "meta/holding",
   /** The last blob that the scrubber read. */
   scrubbed: "meta/scrubbed",

@@ -14,7 +14,7 @@ import {
 } from "../codec/index.ts";
 import type { SnapshotRef } from "../committee/index.ts";
 import { taggedDigest } from "../crypto/index.ts";
-import { type EpochLeaf, epochLeafShape } from "./membership.ts";
+import { type EpochLeaf, epochLeafShape } from "./governance/membership.ts";
 import { type SkipLeaf, skipLeafFields, skipLeafShape } from "./skips.ts";
 
 /** A leaf of the log. Execution appends them in order (`dag.md` §13). */

@@ -1,11 +1,10 @@
 import { type Author, assert, type Digest, fromHex, Height, KindedMap } from "../base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../committee/index.ts";
 import { append, rootOf } from "../crypto/index.ts";
-import type { AboutHost } from "./about-hosts.ts";
 import type { MirrorEvent, MirrorView } from "./execution.ts";
+import type { AboutHost } from "./governance/convictions.ts";
 import { stateKeys } from "./keys.ts";
 import { encodeLeaf, type LogLeaf, stateDigest } from "./leaves.ts";
-import { policyDigest } from "./policy.ts";
 import {
   type DueRecord,
   decodeHeightRecord,
@@ -15,6 +14,7 @@ import {
 } from "./records.ts";
 import type { SkipLeaf, Skipped } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
+import { policyDigest } from "./update/policy.ts";
 
 /** Events that somebody waits to see certified: they make a checkpoint due at once. Bound: constant: three kinds. */
 const awaitedEvents: ReadonlySet<MirrorEvent["type"]> = new Set([

@@ -4,7 +4,7 @@ import { taggedDigest } from "../crypto/index.ts";
 import type { OrderedMessage } from "./execution.ts";
 import { type BatchTask, type ExecutionUnit, type Skipped, unitKey } from "./skips.ts";
 import type { PendingUpdate } from "./state.ts";
-import { messageKinds } from "./update.ts";
+import { messageKinds } from "./update/update.ts";
 
 /**
  * Messages of one author and kind, or updates of one publisher, that a batch skips one by one. After that it skips all of

@@ -33,7 +33,7 @@ import {
 } from "../committee/index.ts";
 import { emptyFrontier, type Frontier } from "../crypto/index.ts";
 import { matrixOf, type OpinionMatrix, statementShape, statementValue } from "../opinion/index.ts";
-import { type Embargo, embargoShape, embargoValue } from "./embargo-state.ts";
+import { type Embargo, embargoShape, embargoValue } from "./embargo/embargo-state.ts";
 import {
   type JointKey,
   jointKeyShape,
@@ -41,9 +41,9 @@ import {
   type OpenSigning,
   openSigningShape,
   openSigningValue,
-} from "./joint-state.ts";
-import { type Policy, policyStateShape, policyValue } from "./policy.ts";
-import { type ShareKeys, shareKeysShape, shareKeysValue } from "./share-keys-codec.ts";
+} from "./threshold/key-state.ts";
+import { type ShareKeys, shareKeysShape, shareKeysValue } from "./threshold/share-keys-codec.ts";
+import { type Policy, policyStateShape, policyValue } from "./update/policy.ts";
 
 /** An accepted update that is not finished yet. */
 export interface PendingUpdate {

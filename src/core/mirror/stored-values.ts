@@ -1,13 +1,6 @@
 import { limits, type Result } from "../base/index.ts";
 import { numbersIn } from "./append.ts";
-import { readNode } from "./directory-node.ts";
-import { decodeSeal } from "./embargo-state.ts";
-import {
-  decodeCustody,
-  decodeHandover,
-  decodeSignedCheckpoint,
-  decodeSigning,
-} from "./joint-state.ts";
+import { decodeSeal } from "./embargo/embargo-state.ts";
 import { keySpaces, stateKeys } from "./keys.ts";
 import { decodeLeaf } from "./leaves.ts";
 import {
@@ -18,6 +11,13 @@ import {
   decodeReaderProof,
 } from "./records.ts";
 import { decodeSnapshotRecord } from "./state-snapshot.ts";
+import {
+  decodeCustody,
+  decodeHandover,
+  decodeSignedCheckpoint,
+  decodeSigning,
+} from "./threshold/key-state.ts";
+import { readNode } from "./tree/directory-node.ts";
 
 /** Returns why a value cannot be read; `undefined` if it can. It may also throw. */
 type ValueCheck = (value: Uint8Array, key: string) => string | undefined;

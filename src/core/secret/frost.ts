@@ -9,7 +9,7 @@ import {
   writeMultiple,
   writeSum,
 } from "../crypto/index.ts";
-import { weights } from "./dealing.ts";
+import { weights } from "./pvss.ts";
 
 /**
  * Signatures by several holders of one number together: FROST(Ed25519, SHA-512) of RFC 9591. What results is an ordinary

@@ -1,4 +1,18 @@
 export {
+  type DealtNumber,
+  dealNumber,
+  isNumberDealt,
+  isWronged,
+  joinCoefficients,
+  joinShares,
+  numberProofBytes,
+  openNumber,
+  randomNumber,
+  shareAt,
+} from "./feldman-vss.ts";
+export { commitmentBytes, isCommitment, type Nonces, newNonces, Signature } from "./frost.ts";
+export { blame, dealPedPop, isPedPopDealing } from "./pedpop.ts";
+export {
   type Dealt,
   dealShare,
   dealtProofBytes,
@@ -14,26 +28,12 @@ export {
   type Shown,
   shownProofBytes,
   showShare,
-} from "./dealing.ts";
-export { commitmentBytes, isCommitment, type Nonces, newNonces, Signature } from "./frost.ts";
-export {
-  type DealtNumber,
-  dealNumber,
-  isNumberDealt,
-  isWronged,
-  joinCoefficients,
-  joinShares,
-  numberProofBytes,
-  openNumber,
-  randomNumber,
-  shareAt,
-} from "./numbers.ts";
-export { blame, dealPedPop, isPedPopDealing } from "./pedpop.ts";
-export { deriveShareKey, noRecipient, type SharePurpose } from "./share-key.ts";
+} from "./pvss.ts";
 export {
   joinSecret,
   keyStream,
   type SecretShare,
   sharesMax,
   splitSecret,
-} from "./sharing.ts";
+} from "./shamir.ts";
+export { deriveShareKey, noRecipient, type SharePurpose } from "./share-key.ts";

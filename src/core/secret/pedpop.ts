@@ -1,7 +1,5 @@
 import { assert, bigEndian, concatBytes, fromHex, type PublicKey, utf8 } from "../base/index.ts";
 import { elementOfKey, readElement, sha512 } from "../crypto/index.ts";
-import type { Shown } from "./dealing.ts";
-import { isProven, prove } from "./linear-proof.ts";
 import {
   type DealingOptions,
   type DealtNumber,
@@ -11,7 +9,9 @@ import {
   type Recipient,
   randomNumber,
   revealSharedSecret,
-} from "./numbers.ts";
+} from "./feldman-vss.ts";
+import { isProven, prove } from "./linear-proof.ts";
+import type { Shown } from "./pvss.ts";
 import { deriveShareKey } from "./share-key.ts";
 
 /**

@@ -1,6 +1,6 @@
 import { assert, PublicKey, toHex, utf8 } from "../base/index.ts";
 import { scalarOfSeed, sha512Half, writeMultiple } from "../crypto/index.ts";
-import type { HolderKey } from "./dealing.ts";
+import type { HolderKey } from "./pvss.ts";
 
 /** The protocols that encrypt shares to a writer. Each has a key of its own. */
 export type SharePurpose = "dkg" | "embargo";

@@ -1,4 +1,4 @@
-import { readGenesis } from "../../app/genesis/index.ts";
+import { readGenesis } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import { bytes, list, read } from "../../core/codec/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";

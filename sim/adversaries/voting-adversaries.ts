@@ -1,0 +1,262 @@
+import type { Author, Digest } from "../../src/core/base/index.ts";
+import {
+  changeBytes,
+  decodePbftMessage,
+  encodePbftMessage,
+  genesisTip,
+  isPbftMessage,
+  makeBatch,
+  type PbftMessage,
+  pbftConfigOf,
+  readBatch,
+  type Vote,
+  voteBytes,
+} from "../../src/core/pbft/index.ts";
+import type { AdversaryName } from "../consensus/plan.ts";
+import type { Realm } from "../consensus/realm.ts";
+import { type Adversary, perFrame, randomDigest, through } from "./adversary.ts";
+
+type Said<T extends PbftMessage["type"]> = Extract<PbftMessage, { readonly type: T }>;
+
+interface At {
+  readonly world: Realm;
+  readonly author: Author;
+  readonly peer: Author;
+}
+
+/** What is sent to a peer in place of a message. Undefined leaves it as it is. */
+type Changed = readonly { readonly message: PbftMessage; readonly extraMs?: number }[] | undefined;
+
+/** Makes an adversary that changes messages of one type. */
+function perMessage<T extends PbftMessage["type"]>(
+  name: AdversaryName,
+  says: string,
+  { type, change }: { readonly type: T; readonly change: (said: Said<T>, at: At) => Changed },
+): Adversary {
+  return perFrame(name, says, (frame, { world, writer, peer }) => {
+    const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
+    if (!message?.ok || message.value.type !== type) return undefined;
+    const changed = change(message.value as Said<T>, { world, author: writer.author, peer });
+    return changed?.map(({ message: next, extraMs }) => ({
+      frame: encodePbftMessage(next),
+      ...(extraMs === undefined ? {} : { extraMs }),
+    }));
+  });
+}
+
+function signedVote({ world, author }: At, said: Omit<Vote, "author" | "signature">): Vote {
+  const { block } = world.signersOf(author);
+  const signature = block.sign(voteBytes(pbftConfigOf(world.network), said));
+  return { ...said, author, signature };
+}
+
+/** Returns a proposal with changed content, signed as if it were the only one. */
+function reproposed(
+  said: Said<"propose">,
+  at: At,
+  change: Partial<Parameters<typeof makeBatch>[0]>,
+): Changed {
+  const batch = readBatch(said.batch);
+  if (!batch.ok) return undefined;
+  const other = makeBatch({ ...batch.value, ...change });
+  const vote = signedVote(at, { ...said.vote, digest: other.digest });
+  return [{ message: { ...said, batch: other.wire, vote } }];
+}
+
+const doubleProposer = perMessage(
+  "double-proposer",
+  "shows odd and even writers different batches for one place",
+  {
+    type: "propose",
+    change: (said, at) => {
+      const batch = readBatch(said.batch);
+      if (at.peer % 2 === 0 || !batch.ok) return undefined;
+      return reproposed(said, at, { tsMs: batch.value.tsMs + 1 });
+    },
+  },
+);
+
+const partialProposer = perMessage(
+  "partial-proposer",
+  "proposes to f+1 of the others, and to nobody else",
+  {
+    type: "propose",
+    change: (_, { world, author, peer }) =>
+      (peer - author + world.network.writers.length) % world.network.writers.length <=
+      world.network.faults.f + 1
+        ? undefined
+        : [],
+  },
+);
+
+const skipper = perMessage("skipper", "leaves out every third place when it proposes", {
+  type: "propose",
+  change: ({ vote }) => (vote.index % 3 === 0 ? [] : undefined),
+});
+
+const lateProposer = perMessage("late-proposer", "proposes just before the others time out", {
+  type: "propose",
+  change: (message) => [{ message, extraMs: 900 }],
+});
+
+const inventiveProposer = perMessage(
+  "inventive-proposer",
+  "proposes requests that nobody ever made",
+  {
+    type: "propose",
+    change: (said, at) => {
+      const batch = readBatch(said.batch);
+      if (!batch.ok || at.world.random.chance(0.5)) return undefined;
+      const [first, ...others] = batch.value.requests;
+      if (first === undefined) return undefined;
+      const requests = [{ ...first, digest: randomDigest(at.world) }, ...others];
+      return reproposed(said, at, { requests });
+    },
+  },
+);
+
+const doubleVoter = perMessage("double-voter", "votes for two batches at one place", {
+  type: "vote",
+  change: (said, at) => {
+    if (at.world.random.chance(0.5)) return undefined;
+    const digest: Digest = randomDigest(at.world);
+    const other = { ...said, vote: signedVote(at, { ...said.vote, digest }) };
+    return [{ message: other }, { message: said }];
+  },
+});
+
+const lastWithholder = perFrame(
+  "last-withholder",
+  "withholds from half of the others the commit votes that let them accept",
+  (frame, { peer }) => {
+    const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
+    if (!message?.ok || peer % 2 === 0) return undefined;
+    const { value } = message;
+    const isLast =
+      (value.type === "vote" && value.vote.phase === "commit") ||
+      (value.type === "certificate" && value.certificate.phase === "commit");
+    return isLast ? [] : undefined;
+  },
+);
+
+const mixer = perFrame(
+  "mixer",
+  "puts votes of one view into a certificate of another",
+  (frame, { world }) => {
+    const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
+    if (!message?.ok || !("certificate" in message.value)) return undefined;
+    const { value } = message;
+    if (value.certificate === undefined || world.random.chance(0.5)) return undefined;
+    const certificate = { ...value.certificate, view: value.certificate.view + 1 };
+    return [{ frame: encodePbftMessage({ ...value, certificate } as PbftMessage) }];
+  },
+);
+
+const hider = perMessage("hider", "leaves a view and hides what was prepared in it", {
+  type: "view-change",
+  change: (said, { world, author }) => {
+    const { view } = said.change;
+    const config = pbftConfigOf(world.network);
+    const { certificate: _, ...tip } = genesisTip(config);
+    const signature = world
+      .signersOf(author)
+      .block.sign(changeBytes(config, { view, tip, isReturning: false }));
+    const change = { view, tip, isReturning: false, author, signature };
+    return [{ message: { ...said, change, certificate: undefined } }];
+  },
+});
+
+/**
+ * Before each opening of a view it sends a false one: with one view change too few, or with those of an earlier view.
+ */
+const reopener: Adversary = {
+  name: "reopener",
+  says: "opens a view with one view change too few, or with an old justification",
+  corrupt: (writer, world) => {
+    let first: Said<"opening"> | undefined;
+    through(writer, (frame) => {
+      const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
+      if (!message?.ok || message.value.type !== "opening") return [{ frame }];
+      world.misdeed("reopener");
+      const { opening } = message.value;
+      first ??= message.value;
+      const old = { ...first.opening, view: opening.view };
+      const less = { ...opening, changes: opening.changes.slice(1), certificate: undefined };
+      const bent = world.random.chance(0.5) ? old : less;
+      return [{ frame: encodePbftMessage({ type: "opening", opening: bent }) }, { frame }];
+    });
+  },
+};
+
+/** Makes an adversary that sends more messages after some of its frames, to cost the others something. */
+function beside(
+  name: AdversaryName,
+  says: string,
+  more: (at: At, count: number) => readonly PbftMessage[],
+): Adversary {
+  return {
+    name,
+    says,
+    corrupt: (writer, world) => {
+      let count = 0;
+      through(writer, (frame, peer) => {
+        if (!isPbftMessage(frame) || !world.random.chance(0.3)) return [{ frame }];
+        world.misdeed(name);
+        const said = more({ world, author: writer.author, peer }, ++count);
+        return [{ frame }, ...said.map((message) => ({ frame: encodePbftMessage(message) }))];
+      });
+    },
+  };
+}
+
+const forcer = beside(
+  "forcer",
+  "demands one new view after the other",
+  ({ world, author }, count) => {
+    const config = pbftConfigOf(world.network);
+    const { certificate: _, ...tip } = genesisTip(config);
+    const signature = world
+      .signersOf(author)
+      .block.sign(changeBytes(config, { view: count, tip, isReturning: false }));
+    const change = { view: count, tip, isReturning: false, author, signature };
+    const aside = { accepted: 0, clockMs: world.epochMs };
+    return [{ type: "view-change", change, certificate: undefined, ...aside }];
+  },
+);
+
+const nudger = beside("nudger", "sends requests that are costly to answer", ({ world }) => [
+  { type: "nudge", until: 2 ** 40 },
+  { type: "sync", after: 0 },
+  { type: "fetch", names: [{ place: 1, digest: randomDigest(world) }] },
+]);
+
+/** Keeps its requests from half of the others. */
+const doubleAsker: Adversary = {
+  name: "double-asker",
+  says: "gives some writers a request that others never get",
+  corrupt: (writer, world) => {
+    through(writer, (frame, peer) => {
+      const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
+      if (!message?.ok || message.value.type !== "request" || peer % 2 === 0) return [{ frame }];
+      world.misdeed("double-asker");
+      return [];
+    });
+  },
+};
+
+/** Cheaters for PBFT and the collector. */
+export const voters: readonly Adversary[] = [
+  doubleProposer,
+  partialProposer,
+  skipper,
+  lateProposer,
+  inventiveProposer,
+  doubleVoter,
+  lastWithholder,
+  mixer,
+  hider,
+  reopener,
+  forcer,
+  nudger,
+  doubleAsker,
+];

@@ -1,0 +1,352 @@
+import { fitsOrder, type Verdict } from "../../src/core/accountability/index.ts";
+import type { Author, Digest } from "../../src/core/base/index.ts";
+import {
+  type AcceptedBatch,
+  type Certificate,
+  messagesOf,
+} from "../../src/core/consensus/index.ts";
+import { verifyNote } from "../../src/core/crypto/index.ts";
+import {
+  type Appended,
+  appendOf,
+  type DueRecord,
+  type MirrorEvent,
+  messageKinds,
+} from "../../src/core/mirror/index.ts";
+import { isPbftMessage } from "../../src/core/pbft/index.ts";
+import type { HostRecovery } from "../../src/core/replica/index.ts";
+import { StorageError } from "../../src/io/ports/index.ts";
+import { decodeMessage, unwrapped } from "./messages.ts";
+import type { Checks, Named, NamedWriter, Proof, Realm } from "./realm.ts";
+import { placeKnown, signedIn, vouchedIn } from "./votes-seen.ts";
+
+type Finished = Extract<MirrorEvent, { type: "finished" }>;
+type Height = Extract<MirrorEvent, { type: "height" }>["record"];
+
+/** Yields the application messages of a batch: plain ones first, then new ones among those that clients numbered. */
+function* messagesIn(
+  batch: AcceptedBatch,
+  appends: readonly (Appended | undefined)[],
+): Generator<{ text: string; ticket: number; author: Author }> {
+  for (const { bytes, ticket, author } of messagesOfKind(batch, messageKinds.application))
+    yield { text: Buffer.from(bytes).toString(), ticket, author };
+  let nth = 0;
+  for (const { bytes, author } of messagesOfKind(batch, messageKinds.append)) {
+    const record = appendOf(bytes);
+    if (appends[nth++]?.isNew === true && record !== undefined)
+      yield { text: Buffer.from(record.data).toString(), ticket: 0, author };
+  }
+}
+
+function* messagesOfKind(
+  batch: AcceptedBatch,
+  kind: number,
+): Generator<{ bytes: Uint8Array; ticket: number; author: Author }> {
+  for (const { author, segments, tickets } of batch.payloads)
+    for (const [i, segment] of segments.entries())
+      if (segment.kind === kind)
+        for (const bytes of messagesOf(segment)) yield { bytes, ticket: tickets[i] ?? 0, author };
+}
+
+/** Bounds on the clocks of honest hosts: the offset in milliseconds, and the drift as a fraction of elapsed time. */
+export const worstClock = { skewMs: 60_000, drift: 0.1 };
+
+/** After one host found a proof, all hosts must have convicted the culprit within this time, milliseconds. */
+const provenWithinMs = 10_000;
+
+/** Compares everything that honest hosts do with one canonical history (`docs/protocol/invariants.md`). */
+export class Check implements Checks {
+  readonly #world: Realm;
+  readonly #commits: Digest[] = [];
+  readonly #stateAt = new Map<number, string>();
+  readonly #roots = new Map<number, string>();
+  readonly #heights: string[] = [];
+  readonly #outcomes = new Map<Digest, string>();
+  /** `author/place` → digest signed there. A place is a round, a vote, or `c` and the size of a checkpoint. */
+  readonly #signed = new Map<string, string>();
+  readonly #sentRound = new Map<string, number>();
+  /** Certificates that were checked before. */
+  readonly #certificates = new Set<string>();
+  /** host/life → size of its newest certified checkpoint. */
+  readonly #certifiedSize = new Map<string, number>();
+  #lastFrame: Uint8Array | undefined;
+  /** Application messages in the canonical order. */
+  readonly messages: string[] = [];
+  readonly #places = new Map<string, number>();
+  /** Message → index that its client was told. */
+  readonly acked = new Map<string, number>();
+  readonly published = new Set<Digest>();
+  /** Writers that evidence accuses. */
+  readonly culprits = new Set<Author>();
+  readonly #found: {
+    readonly id: string;
+    readonly life: number;
+    readonly author: Author;
+    readonly atMs: number;
+  }[] = [];
+  readonly #convictedMs = new Map<string, number>();
+  /** Longest time from a proof that one host found to the conviction at another, milliseconds. */
+  slowestProofMs = 0;
+  failure: string | undefined;
+
+  constructor(world: Realm) {
+    this.#world = world;
+  }
+
+  fail(invariant: string, detail: string): void {
+    this.failure ??= `${invariant} at ${this.#world.scheduler.nowMs.toFixed(0)} ms: ${detail}`;
+  }
+
+  get commits(): number {
+    return this.#commits.length;
+  }
+
+  #same<K>(place: Map<K, string>, key: K, value: string): boolean {
+    const known = place.get(key);
+    if (known === undefined) place.set(key, value);
+    return known === undefined || known === value;
+  }
+
+  /** I1, I2: every honest log is a prefix of one canonical log. I22: no commit is later than all honest clocks. */
+  accepted(host: Named, { index, digest, tsMs }: AcceptedBatch): void {
+    if (!host.isHonest) return;
+    const { epochMs, scheduler } = this.#world;
+    const latestMs = epochMs + scheduler.nowMs * (1 + worstClock.drift) + worstClock.skewMs;
+    if (tsMs > latestMs)
+      this.fail("I22", `commit ${index} has time ${tsMs}, later than every honest clock`);
+    const known = this.#commits[index - 1];
+    if (known === undefined) {
+      if (index !== this.#commits.length + 1)
+        return this.fail("I2", `${host.id} accepted commit ${index} after ${this.#commits.length}`);
+      this.#commits.push(digest);
+    } else if (known !== digest)
+      this.fail("I1", `${host.id} accepted a different commit ${index} than the others`);
+  }
+
+  /** I2: every host has the same message at the same index. I3: a client submitted it. I10: each message once. */
+  executed(
+    host: Named,
+    batch: AcceptedBatch,
+    at: { readonly firstMessage: number; readonly appends: readonly (Appended | undefined)[] },
+  ): void {
+    if (!host.isHonest) return;
+    let index = at.firstMessage;
+    for (const { text, ticket } of messagesIn(batch, at.appends)) {
+      if (index === this.messages.length) this.#place(text, index);
+      else if (this.messages[index] !== text)
+        this.fail("I2", `${host.id} has "${text}" at ${index}, others "${this.messages[index]}"`);
+      if (ticket !== 0) {
+        this.acked.set(text, index);
+        this.#world.onAcknowledged(host, text);
+      }
+      index++;
+    }
+  }
+
+  #place(text: string, index: number): void {
+    this.messages.push(text);
+    const before = this.#places.get(text);
+    this.#places.set(text, index);
+    if (before !== undefined && !this.#world.mayRepeat(text))
+      this.fail("I10", `"${text}" stands at ${before} and at ${index}`);
+    if (!this.#world.submitted.has(text)) this.fail("I3", `nobody submitted "${text}"`);
+  }
+
+  /** I9: one root for each size. I6: a quorum of distinct cosigners. I12: no host goes back within one life. */
+  certified(host: Named, due: DueRecord, note: string): void {
+    if (!host.isHonest) return;
+    if (!this.#same(this.#roots, due.size, Buffer.from(due.root).toString("hex")))
+      this.fail("I9", `${host.id} certified a different root of size ${due.size}`);
+    const { origin, cosigners, quorum } = this.#world.network;
+    const { verifier } = this.#world.signatures;
+    const verified = verifyNote(note, { origin, epoch: 0, cosigners, quorum, verifier });
+    if (!verified.ok) this.fail("I6", `${host.id} certified ${due.size}: ${verified.error.detail}`);
+    const life = `${host.id}/${host.life}`;
+    const before = this.#certifiedSize.get(life) ?? 0;
+    this.#certifiedSize.set(life, due.size);
+    if (due.size < before) this.fail("I12", `${host.id} went back from ${before} to ${due.size}`);
+  }
+
+  /** I6: more than f distinct writers vouch for the commit, so an honest one does. I1: it is the canonical commit. */
+  certificate(host: Named, certificate: Certificate): void {
+    if (!host.isHonest) return;
+    const key = Buffer.from(certificate.bytes).toString("base64");
+    if (this.#certificates.has(key)) return;
+    this.#certificates.add(key);
+    const vouched = vouchedIn(certificate, this.#world);
+    if (vouched === undefined) return this.fail("I6", `${host.id} keeps an unreadable certificate`);
+    const { index, digest, writers } = vouched;
+    if (writers <= this.#world.network.faults.f)
+      this.fail(
+        "I6",
+        `${host.id} accepted the votes of only ${writers} writers for commit ${index}`,
+      );
+    const canonical = this.#commits[index - 1];
+    if (canonical !== undefined && canonical !== digest)
+      this.fail("I1", `${host.id} has a certificate of a different commit ${index}`);
+  }
+
+  /** I9: every height is the same at all hosts, and heights have no gaps. */
+  height(host: Named, record: Height): void {
+    if (!host.isHonest) return;
+    const text = JSON.stringify([
+      record.height,
+      record.tree,
+      record.by,
+      record.changes,
+      record.tsMs,
+    ]);
+    const known = this.#heights[record.height - 1];
+    if (record.height === this.#heights.length + 1) this.#heights.push(text);
+    else if (known !== text)
+      this.fail(
+        "I9",
+        `${host.id} has a different height ${record.height}: ${text}, others ${known}`,
+      );
+  }
+
+  finished(host: Named, { id, outcome, height }: Finished): void {
+    if (!host.isHonest) return;
+    if (outcome === "published" && !this.published.has(id)) {
+      this.published.add(id);
+      this.#world.note("published", host.id, `height ${height}`);
+    }
+    const known = this.#outcomes.get(id);
+    const text = `${outcome} ${height}`;
+    if (known !== undefined && known !== text)
+      this.fail("I9", `${host.id}: update ${id.slice(0, 8)} ended ${text}, elsewhere ${known}`);
+    this.#outcomes.set(id, text);
+  }
+
+  get heights(): number {
+    return this.#heights.length;
+  }
+
+  /** I15: evidence accuses only writers that the simulation made cheat. */
+  evidence(host: Named, proof: Proof): void {
+    if (!host.isHonest) return;
+    const { author, offence, detail } = proof;
+    if (author === undefined) return this.fail("I15", `${host.id}: a reader is accused: ${detail}`);
+    this.culprits.add(author);
+    this.#world.sometimes(`evidence: ${offence.split(" ")[0]}`);
+    if (!this.#world.isByzantine(author))
+      this.fail("I15", `${host.id} accuses an honest writer: ${detail}`);
+  }
+
+  /** Records that a host found a proof. The order may not have it yet. */
+  found(host: Named, proof: Verdict): void {
+    this.evidence(host, proof);
+    // A proof that is too long for the order convicts only at the host that found it.
+    if (!host.isHonest || proof.author === undefined || !fitsOrder(proof.wire)) return;
+    const { life, id } = host;
+    this.#found.push({ id, life, author: proof.author, atMs: this.#world.scheduler.nowMs });
+  }
+
+  /** Records that an ordered proof convicted a writer at this host. */
+  convicted(host: Named, proof: Proof): void {
+    this.evidence(host, proof);
+    const key = `${host.id} ${proof.author}`;
+    if (!this.#convictedMs.has(key)) this.#convictedMs.set(key, this.#world.scheduler.nowMs);
+  }
+
+  /**
+   * I16: a proof that a healed host found convicts at all healed hosts, within ten seconds of the find or of the
+   * healing, whichever is later. Proofs from an earlier life of a host do not count: it may have forgotten them.
+   */
+  allProven(hosts: readonly Named[], healedMs: number): void {
+    const { nowMs } = this.#world.scheduler;
+    for (const { id, life, author, atMs } of this.#found) {
+      const fromMs = Math.max(atMs, healedMs);
+      const isHere = hosts.some((host) => host.id === id && host.life === life);
+      if (!isHere || nowMs < fromMs + provenWithinMs) continue;
+      for (const host of hosts) {
+        const tookMs = (this.#convictedMs.get(`${host.id} ${author}`) ?? nowMs + 1) - fromMs;
+        this.slowestProofMs = Math.max(this.slowestProofMs, tookMs);
+        if (tookMs > provenWithinMs)
+          this.fail(
+            "I16",
+            `${host.id} has no proof against w${author} after ${tookMs} ms, ${id} has`,
+          );
+      }
+    }
+  }
+
+  /** I15: no honest host bans an honest writer. */
+  disconnected(host: Named, peer: Author, code: string): void {
+    this.#world.sometimes(`disconnected: ${code.split(":")[0]}`);
+    if (host.isHonest && !this.#world.isByzantine(peer))
+      this.fail("I15", `${host.id} banned the honest writer ${peer}: ${code}`);
+  }
+
+  /** I4: no honest key signs two things for one place, across restarts. */
+  sent(host: NamedWriter, frame: Uint8Array): void {
+    // A broadcast passes the same frame for each peer.
+    if (frame === this.#lastFrame) return;
+    this.#lastFrame = frame;
+    const said = unwrapped(frame);
+    if (!isPbftMessage(said)) this.#cosigned(host, said);
+    const signed = signedIn(said);
+    if (signed?.author !== host.author) return;
+    const { at, digest, place } = signed;
+    if (!this.#same(this.#signed, `${host.author}/${at}`, digest))
+      this.fail("I4", `${host.id} signed two things for ${at}`);
+    this.#sentRound.set(host.id, Math.max(this.#sentRound.get(host.id) ?? 0, place));
+  }
+
+  #cosigned(host: NamedWriter, frame: Uint8Array): void {
+    const message = decodeMessage(frame);
+    if (!message.ok)
+      return this.fail("I4", `${host.id} sent an unreadable message: ${message.error.code}`);
+    if (message.value.type !== "cosignature") return;
+    const { size, root } = message.value;
+    const cosigned = `${host.author}/c${size}`;
+    if (!this.#same(this.#signed, cosigned, Buffer.from(root).toString("hex")))
+      this.fail("I4", `${host.id} cosigned two roots of size ${size}`);
+  }
+
+  /**
+   * I7, I25: what left a host is on its disk, or the host knows that it may not sign. I26: it can prove what it knows to
+   * be certified.
+   */
+  recovered(host: NamedWriter, recovery: HostRecovery): void {
+    if (!host.isHonest) return;
+    const [proven, certified] = [host.head?.due.size ?? 0, recovery.certified?.size ?? 0];
+    if (proven < certified)
+      this.fail(
+        "I26",
+        `${host.id} knows that ${certified} leaves are certified, and proves ${proven}`,
+      );
+    const sent = this.#sentRound.get(host.id) ?? 0;
+    const known = placeKnown(recovery, host.author);
+    if (!recovery.maySign) return this.#world.sometimes("a host that may not sign after a restart");
+    if (known < sent && !this.#world.mayForget(host))
+      this.fail("I7", `${host.id} sent round ${sent}; its disk knows of ${known} and would sign`);
+  }
+
+  halted(host: Named, error: unknown): void {
+    const text = error instanceof Error ? `${error.message}\n${error.stack}` : String(error);
+    if (error instanceof StorageError) {
+      this.#world.sometimes(`stopped: ${error.code}`);
+      if (host.isHonest && !this.#world.hadDiskFault(host))
+        this.fail("I21", `${host.id} stopped: ${text}`);
+      return;
+    }
+    if (host.isHonest) this.fail("H", `${host.id} stopped: ${text}`);
+  }
+
+  /** I9: at one commit all honest hosts have the same replicated state, byte for byte. */
+  image(host: Named, commit: number, image: string): void {
+    if (!this.#same(this.#stateAt, commit, image)) {
+      const other = this.#stateAt.get(commit)?.split("\n") ?? [];
+      const mine = image.split("\n");
+      const line = mine.find((one, i) => one !== other[i]) ?? "a missing line";
+      this.fail("I9", `${host.id}: a different state at commit ${commit}: ${line.slice(0, 200)}`);
+    }
+  }
+
+  /** I8: every acknowledged message stands where its client was told. */
+  everythingAcked(): void {
+    for (const [text, index] of this.acked)
+      if (this.messages[index] !== text) this.fail("I8", `"${text}" was acknowledged at ${index}`);
+  }
+}

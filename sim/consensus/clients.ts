@@ -1,0 +1,132 @@
+import type { Digest, Prng } from "../../src/core/base/index.ts";
+import { sha256 } from "../../src/core/crypto/index.ts";
+import {
+  changesDigest,
+  encodeChanges,
+  signAppend,
+  signUpdate,
+} from "../../src/core/mirror/index.ts";
+import type { SimWriter } from "./host.ts";
+import { type File, SharedPaths } from "./shared-paths.ts";
+import type { World } from "./world.ts";
+
+const trees = ["alpha", "beta"];
+
+/** Clients that append messages, publish updates and write shared paths, each through a random writer. */
+export class Clients {
+  readonly #world: World;
+  readonly #random: Prng;
+  readonly paths: SharedPaths;
+  #count = 0;
+
+  constructor(world: World, random: Prng) {
+    this.#world = world;
+    this.#random = random;
+    this.paths = new SharedPaths(world, random, this);
+  }
+
+  start(everyMs: number, untilMs: number): void {
+    this.#world.scheduler.after(everyMs * (0.2 + this.#random.below(1600) / 1000), () => {
+      if (this.#world.scheduler.nowMs > untilMs) return;
+      this.#request();
+      this.start(everyMs, untilMs);
+    });
+  }
+
+  #request(): void {
+    const via = this.#writer();
+    if (via === undefined) return;
+    const what = this.#random.below(10);
+    if (what < 2) void this.publish(via, this.#someFiles());
+    else if (what < 5) this.paths.operate(via);
+    else if (what < 7) this.#appendOnce();
+    else this.append(via);
+  }
+
+  #writer(): SimWriter | undefined {
+    const up = this.#world.writers.filter((writer) => writer.takes);
+    return up[this.#random.below(Math.max(1, up.length))];
+  }
+
+  /** Submits a message. Returns its text, or `undefined` if the writer takes none. */
+  append(via: SimWriter): string | undefined {
+    const text = `m${this.#count++} via ${via.id}`;
+    this.#world.submitted.set(text, via.id);
+    if (via.append(Buffer.from(text)) === undefined) return undefined;
+    if (via.isHonest) this.#world.submittedMs.set(text, this.#world.scheduler.nowMs);
+    return text;
+  }
+
+  /** Submits one numbered message through all writers that take it, honest or not. It must be ordered once. */
+  #appendOnce(): void {
+    const { signatures, network, submitted, submittedMs, scheduler, writers } = this.#world;
+    const signer = signatures.signer("appender");
+    const text = `once ${this.#count}`;
+    const data = Buffer.from(text);
+    const lengths = Buffer.alloc(4);
+    lengths.writeUInt32LE(data.length);
+    const { group } = network;
+    const record = { group, client: signer.publicKey, sequence: this.#count++, lengths, data };
+    const { wire } = signAppend(record, signer);
+    const takers = writers.filter((writer) => writer.takes && writer.appendOnce(wire));
+    const [first] = takers;
+    if (first === undefined) return;
+    // No single writer is responsible for it: it must be ordered once, whoever cheats.
+    submitted.set(text, "");
+    if (takers.some(({ isHonest }) => isHonest)) submittedMs.set(text, scheduler.nowMs);
+  }
+
+  /** Signs and submits an update. Returns its id, or `undefined` if the writer takes none. */
+  async publish(
+    via: SimWriter,
+    { tree, files }: { readonly tree: string; readonly files: readonly File[] },
+  ): Promise<Digest | undefined> {
+    const { signatures, network } = this.#world;
+    const bytes = encodeChanges({
+      tree,
+      baseHeight: 0,
+      changes: files.map(({ change }) => change),
+    });
+    const signer = signatures.signer("publisher");
+    const record = {
+      group: network.group,
+      publisher: signer.publicKey,
+      tree,
+      changes: { digest: changesDigest(bytes), bytes: bytes.length },
+      nonce: sha256(Buffer.from(`nonce ${this.#count++} ${this.#world.plan.seed}`)).slice(0, 32),
+    };
+    const update = signUpdate(record, signer);
+    await via.blobs.putSmall([
+      ...files.map(({ blob }) => blob),
+      { digest: record.changes.digest, bytes },
+    ]);
+    return via.order(update) === undefined ? undefined : update.id;
+  }
+
+  /** Draws one to three files. Some insist that their path is free, without having looked. */
+  #someFiles(): { readonly tree: string; readonly files: readonly File[] } {
+    const tree = trees[this.#random.below(trees.length)] ?? "alpha";
+    const files = Array.from({ length: 1 + this.#random.below(3) }, () => this.#file());
+    return { tree, files: [...new Map(files.map((file) => [file.change.path, file])).values()] };
+  }
+
+  #file(): File {
+    const bytes = Buffer.from(`content ${this.#random.below(50)}`);
+    const digest = sha256(bytes);
+    const path = `d${this.#random.below(3)}/f${this.#random.below(4)}`;
+    const leaf = this.#random.chance(0.2)
+      ? undefined
+      : { kind: "file" as const, digest, size: bytes.length, executable: false };
+    const expect = this.#random.chance(0.2) ? "absent" : "anything";
+    return { change: { path, leaf, expect }, blob: { digest, bytes } };
+  }
+
+  /** Publishes a file that cannot conflict with another. */
+  publishNew(via: SimWriter): void {
+    const bytes = Buffer.from(`new ${this.#count}`);
+    const digest = sha256(bytes);
+    const leaf = { kind: "file" as const, digest, size: bytes.length, executable: false };
+    const change = { path: `new/${this.#count}`, leaf, expect: "anything" as const };
+    void this.publish(via, { tree: "beta", files: [{ change, blob: { digest, bytes } }] });
+  }
+}

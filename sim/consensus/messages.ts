@@ -1,0 +1,62 @@
+import type { Result } from "../../src/core/base/index.ts";
+import {
+  decodeRelayMessage,
+  encodeRelayMessage,
+  isRelayMessage,
+  type RelayMessage,
+} from "../../src/core/broadcast/index.ts";
+import {
+  type DagMessage,
+  decodeDagMessage,
+  encodeDagMessage,
+  isDagMessage,
+} from "../../src/core/dag/index.ts";
+import {
+  decodeHostMessage,
+  encodeHostMessage,
+  type HostMessage,
+} from "../../src/core/replica/index.ts";
+
+/** Every message that a link carries. Adversaries and checks decode them. */
+export type PeerMessage = DagMessage | HostMessage | RelayMessage;
+
+const hostTypes: ReadonlySet<string> = new Set<HostMessage["type"]>([
+  "cosignature",
+  "probe",
+  "probed",
+  "opinion",
+  "evidence",
+  "split",
+]);
+
+const relayTypes: ReadonlySet<string> = new Set<RelayMessage["type"]>([
+  "relays",
+  "notice",
+  "relayed",
+  "wanted",
+]);
+
+function isHostMessage(message: PeerMessage): message is HostMessage {
+  return hostTypes.has(message.type);
+}
+
+function isOfRelays(message: PeerMessage): message is RelayMessage {
+  return relayTypes.has(message.type);
+}
+
+export function encodeMessage(message: PeerMessage): Uint8Array {
+  if (isOfRelays(message)) return encodeRelayMessage(message);
+  return isHostMessage(message) ? encodeHostMessage(message) : encodeDagMessage(message);
+}
+
+/** Returns the frame that a writer says to all, if this one only passes it on. */
+export function unwrapped(frame: Uint8Array): Uint8Array {
+  const message = isRelayMessage(frame) ? decodeRelayMessage(frame) : undefined;
+  return message?.ok && message.value.type === "relayed" ? message.value.frame : frame;
+}
+
+/** Decodes one frame from a peer. Faults: MALFORMED_*, NOT_CANONICAL. */
+export function decodeMessage(frame: Uint8Array): Result<PeerMessage> {
+  if (isRelayMessage(frame)) return decodeRelayMessage(frame);
+  return isDagMessage(frame) ? decodeDagMessage(frame) : decodeHostMessage(frame);
+}

@@ -1,0 +1,9 @@
+import type { Author } from "../../src/core/base/index.ts";
+
+/**
+ * Returns what is sent to `peer` in place of a frame: the frame itself from an honest host, anything from a cheater.
+ */
+export type Outgoing = (
+  frame: Uint8Array,
+  peer: Author,
+) => readonly { readonly frame: Uint8Array; readonly extraMs?: number }[];

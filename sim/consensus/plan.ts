@@ -1,0 +1,339 @@
+import { Prng } from "../../src/core/base/index.ts";
+import type { FaultBudget } from "../../src/core/consensus/index.ts";
+import { commitRule, type RuleName } from "../../src/core/dag/index.ts";
+import { lies } from "../adversaries/lies.ts";
+import type { DiskPlan } from "../kernel/disk.ts";
+import type { Weather } from "../kernel/network.ts";
+
+/** Kinds of trouble. A seed turns each on or off; shrinking turns them off one by one. */
+export const troubles = [
+  "crashes",
+  "power-cuts",
+  "blackouts",
+  "partitions",
+  "one-way",
+  "flapping",
+  "storms",
+  "clogs",
+  "cuts",
+  "disk-errors",
+  "wipes",
+  "rot",
+  "backups",
+  "skew",
+  "pauses",
+  "swizzles",
+  "lying-syncs",
+  "misdirections",
+  "doubles",
+] as const;
+export type Trouble = (typeof troubles)[number];
+
+/** Ways to cheat in the DAG; `adversaries.ts` has what each does. */
+export const adversaryNames = [
+  "twins",
+  "equivocator",
+  "mutator",
+  "inventor",
+  "impostor",
+  "voter",
+  "futurist",
+  "silent",
+  "slow",
+  "withholder",
+  "garbler",
+  "replayer",
+  "miscosigner",
+  "false-holder",
+  "clock-liar",
+  "amnesiac",
+  "abstainer",
+  "divider",
+  "hoarder",
+  "sniper",
+  "reticent",
+  "numerologist",
+  "filler",
+  "flooder",
+  "boaster",
+  "truant",
+  "shunner",
+] as const;
+/** Ways to cheat in PBFT and the collector, where a primary proposes and all vote; see `voting-adversaries.ts`. */
+const voterNames = [
+  "double-proposer",
+  "partial-proposer",
+  "skipper",
+  "late-proposer",
+  "inventive-proposer",
+  "double-voter",
+  "last-withholder",
+  "mixer",
+  "hider",
+  "reopener",
+  "forcer",
+  "nudger",
+  "double-asker",
+] as const;
+/** Cheats that work against any algorithm. */
+const plainNames = [
+  "twins",
+  "silent",
+  "slow",
+  "withholder",
+  "garbler",
+  "replayer",
+  "miscosigner",
+  "false-holder",
+  "clock-liar",
+  "amnesiac",
+] as const;
+/** Consensus algorithms by their names in a genesis. */
+export const consensusNames = ["dag", "pbft", "collector"] as const;
+export type ConsensusName = (typeof consensusNames)[number];
+/** Ways to cheat while passing on what others say, in worlds where writers do that; see `gatekeeper.ts`. */
+const relayNames = ["gatekeeper"] as const;
+/** Cheats that combine with any other. A cheater gets up to two of them in addition to its own. */
+const besideNames = ["reticent", "numerologist", "filler", "flooder", "boaster"] as const;
+export type AdversaryName =
+  | (typeof adversaryNames)[number]
+  | (typeof voterNames)[number]
+  | (typeof relayNames)[number];
+
+/** Returns the ways to cheat that apply to an algorithm. */
+export function cheatsAgainst(consensus: ConsensusName): readonly AdversaryName[] {
+  return [...drawnAgainst(consensus), ...relayNames];
+}
+
+function drawnAgainst(consensus: ConsensusName): readonly AdversaryName[] {
+  return consensus === "dag" ? adversaryNames : [...voterNames, ...plainNames];
+}
+
+/** Tree and hourly quota of the hostile publisher. It submits more updates than that. */
+export const malloryRights = { tree: "gamma", perHour: 8 };
+
+/** Everything that a seed decides before the first event. */
+export interface Plan {
+  readonly seed: number;
+  readonly n: number;
+  readonly consensus: ConsensusName;
+  /** Commit rule of the DAG, and the fault budget of every algorithm. */
+  readonly rule: { readonly name: RuleName; readonly budget: FaultBudget };
+  readonly leaders: number;
+  readonly readers: number;
+  /** Writer → how it cheats: names, joined by `+`. */
+  readonly corrupt: ReadonlyMap<number, string>;
+  /** Cheaters are the only trouble. Then requests must be ordered in bounded time throughout. */
+  readonly isCalm: boolean;
+  /** Lying reader → name of its lie. */
+  readonly liars: ReadonlyMap<number, string>;
+  readonly troubles: ReadonlySet<Trouble>;
+  readonly weather: Weather;
+  /** Mean duration of a disk sync, milliseconds. */
+  readonly syncMs: number;
+  /** Mean time between two requests of clients, milliseconds. */
+  readonly everyMs: number;
+  readonly stormMs: number;
+  readonly healMs: number;
+  readonly isRealCrypto: boolean;
+  /** Honest writers pass large messages on for one another. */
+  readonly isEpidemic: boolean;
+  /** A hostile publisher takes part (`mallory.ts`). */
+  readonly hasMallory: boolean;
+  /** Writers publish their opinions. Only a third of the seeds: each statement causes rounds that cost time. */
+  readonly isPublishing: boolean;
+  /** After a power cut, the power fails again while the host starts. */
+  readonly isPowerUnstable: boolean;
+  /**
+   * For a while before the core heals, one writer fewer is up than a quorum needs. Nothing new may be accepted then.
+   */
+  readonly isShort: boolean;
+  readonly fault: HostFault | undefined;
+}
+
+/** The fault of a crash-matrix run, at the n-th durable step of a host's first life. */
+export interface HostFault extends DiskPlan {
+  /** Name of the host: `w0`, `r1`. */
+  readonly host: string;
+}
+
+/** Committee sizes that a plan can have. */
+export const committeeSizes = [1, 3, 4, 5, 6, 7, 10, 13] as const;
+
+type Row = readonly [RuleName, Omit<FaultBudget, "n">];
+
+/** Committee size → rows of the commit rule that are safe for it, with the faults they tolerate. */
+const rows: Readonly<Record<number, readonly Row[]>> = {
+  1: [["three", { f: 0, c: 0, k: 0 }]],
+  3: [["three", { f: 0, c: 1, k: 0 }]],
+  4: [
+    ["three", { f: 1, c: 0, k: 0 }],
+    ["dual", { f: 1, c: 0, k: 0 }],
+  ],
+  5: [["three", { f: 1, c: 0, k: 0 }]],
+  6: [
+    ["three", { f: 1, c: 0, k: 0 }],
+    ["two", { f: 1, c: 0, k: 0 }],
+    ["dual", { f: 1, c: 0, k: 2 }],
+  ],
+  7: [
+    ["three", { f: 2, c: 0, k: 0 }],
+    ["dual", { f: 1, c: 1, k: 1 }],
+  ],
+  10: [["three", { f: 3, c: 0, k: 0 }]],
+  13: [["three", { f: 4, c: 0, k: 0 }]],
+};
+/** Committee sizes to draw from. Small ones are more frequent: they reach deep states sooner. */
+const drawnSizes = [1, 1, ...Array<number>(55).fill(4), 5, 5, 5, 5, 6, 6, 6, 6, 7, 7, 7, 10, 13];
+
+/** Values of {@link Plan.everyMs} to draw from. Most seeds have few requests and run fast; a few are busy. */
+const requestsEveryMs = [500, ...Array<number>(5).fill(2000), ...Array<number>(14).fill(5000)];
+
+function pick<T>(random: Prng, items: readonly T[]): T {
+  return items[random.below(items.length)] as T;
+}
+
+export interface PlanOptions {
+  readonly n?: number;
+  readonly adversary?: string;
+  readonly off?: readonly Trouble[];
+  readonly stormMs?: number;
+  /** Number of cheaters, whatever the row tolerates. More than f are the control experiment. */
+  readonly cheats?: number;
+  readonly readers?: number;
+  readonly fault?: HostFault;
+  /** A world of epochs (`epoch-run.ts`) or of registers (`register-run.ts`), which draws everything else itself. */
+  readonly epochs?: true;
+  readonly registers?: true;
+  /** The DAG by default. */
+  readonly consensus?: ConsensusName;
+}
+
+/** Draws a plan from a seed. `options` fix parts of it. */
+export function planOf(seed: number, options: PlanOptions = {}): Plan {
+  const random = new Prng(seed);
+  const drawn = pick(random, drawnSizes);
+  const { consensus = "dag" } = options;
+  // Half of the seeds with one writer get three.
+  const isThree = drawn === 1 && consensus === "dag" && new Prng(seed ^ 0x333).chance(0.5);
+  const n = options.n ?? (isThree ? 3 : drawn);
+  const rule = drawRule(random, n, consensus);
+  const plain = drawCheaters(random, rule.budget, options);
+  // A generator of its own, so that the other draws of a seed stay as they were.
+  const beside = new Prng(seed ^ 0xadd);
+  // The seeds of the corpus do not draw it, and run as they did when they failed.
+  const relaying = new Prng(seed ^ 0x6);
+  const isEpidemic = drawsEpidemic(relaying, options);
+  const corrupt = new Map(
+    [...plain].map(([author, name]) => {
+      const names = withBeside(name, beside, options);
+      return [author, isEpidemic ? withKeeping(names, relaying, options) : names];
+    }),
+  );
+  const isCalm = corrupt.size > 0 && beside.chance(0.25);
+  const drawnReaders = random.below(3);
+  const readers = options.readers ?? drawnReaders;
+  const liars = drawLiars(random, readers);
+  const drawnTroubles = troubles.filter(() => random.chance(0.3) && !isCalm);
+  const on = new Set(drawnTroubles.filter((trouble) => !options.off?.includes(trouble)));
+  const isLarge = n > 7;
+  // With this constant the seeds of the corpus run as they did when they failed.
+  const late = new Prng(seed ^ 0x1d8);
+  return {
+    seed,
+    n,
+    consensus,
+    rule,
+    leaders: 1 + random.below(Math.min(n, 4)),
+    readers,
+    corrupt,
+    isCalm: isCalm || (corrupt.size > 0 && on.size === 0),
+    liars,
+    troubles: on,
+    weather: drawWeather(random, on),
+    syncMs: pick(random, [0.5, 3, 10]),
+    everyMs: options.fault === undefined ? pick(random, requestsEveryMs) : 700,
+    stormMs: options.stormMs ?? (isLarge ? 10_000 : 25_000),
+    healMs: 35_000,
+    isRealCrypto: random.chance(0.01),
+    isEpidemic,
+    isShort: random.chance(0.1) && options.fault === undefined,
+    hasMallory: new Prng(seed ^ 0xbad).chance(0.3) && options.fault === undefined,
+    isPublishing: late.chance(1 / 3),
+    isPowerUnstable: late.chance(0.5),
+    fault: options.fault,
+  };
+}
+
+function drawRule(random: Prng, n: number, consensus: ConsensusName): Plan["rule"] {
+  const largest: Row = ["three", { f: Math.floor((n - 1) / 3), c: 0, k: 0 }];
+  const [name, faults] = pick(random, consensus === "dag" ? (rows[n] ?? [largest]) : [largest]);
+  const budget = { ...faults, n };
+  const rule = commitRule(name, budget);
+  if (!rule.ok) throw new Error(`${n} writers: ${rule.error.detail}`);
+  return { name, budget };
+}
+
+function drawCheaters(
+  random: Prng,
+  { n, f }: FaultBudget,
+  { adversary, cheats, consensus = "dag" }: PlanOptions,
+): Map<number, string> {
+  const names = drawnAgainst(consensus);
+  const drawn = random.below(f + 1);
+  const count = cheats ?? Math.min(f, adversary === undefined ? drawn : Math.max(1, drawn));
+  const authors = random.shuffled(Array.from({ length: n }, (_, i) => i)).slice(0, count);
+  return new Map(authors.map((author) => [author, adversary ?? pick(random, names)]));
+}
+
+function withBeside(
+  name: string,
+  random: Prng,
+  { adversary, consensus = "dag" }: PlanOptions,
+): string {
+  const drawn = random.shuffled(besideNames).slice(0, random.below(3));
+  // Whoever asks for one cheat by name wants to see it alone.
+  return adversary === undefined && consensus === "dag"
+    ? [...new Set([name, ...drawn])].join("+")
+    : name;
+}
+
+function drawsEpidemic(random: Prng, { adversary }: PlanOptions): boolean {
+  return random.chance(0.25) || adversary === "gatekeeper";
+}
+
+function withKeeping(names: string, random: Prng, { adversary }: PlanOptions): string {
+  return adversary === undefined && random.chance(0.5) ? `${names}+gatekeeper` : names;
+}
+
+function drawLiars(random: Prng, readers: number): Map<number, string> {
+  const liars = new Map<number, string>();
+  for (let i = 0; i < readers; i++)
+    if (random.chance(0.3)) liars.set(i, pick(random, Object.keys(lies)));
+  return liars;
+}
+
+function drawWeather(random: Prng, on: ReadonlySet<Trouble>): Weather {
+  return {
+    delayMs: pick(random, [1, 10, 30, 80]),
+    tail: random.chance(0.3) ? 0.002 : 0,
+    clog: on.has("clogs") ? 0.002 : 0,
+    cut: on.has("cuts") ? 0.002 : 0,
+    bandwidth: 1e6,
+  };
+}
+
+/** Describes a plan in one line. */
+export function describePlan(plan: Plan): string {
+  const { n, rule, corrupt, liars, readers } = plan;
+  const cheats = [...corrupt].map(([author, name]) => `w${author} ${name}`);
+  const lying = [...liars].map(([reader, name]) => `r${reader} ${name}`);
+  const { f, c, k } = rule.budget;
+  return [
+    `${n} writers (${plan.consensus === "dag" ? rule.name : plan.consensus}, f=${f}${c + k > 0 ? ` c=${c} k=${k}` : ""}), ${readers} readers`,
+    cheats.length + lying.length === 0 ? "nobody cheats" : [...cheats, ...lying].join(", "),
+    ...(plan.isEpidemic ? ["messages are passed on"] : []),
+    ...(plan.hasMallory ? ["mallory publishes"] : []),
+    plan.troubles.size === 0 ? "no trouble" : [...plan.troubles].join(", "),
+  ].join("; ");
+}

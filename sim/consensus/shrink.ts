@@ -1,0 +1,55 @@
+import { campaign, type Job } from "../campaign.ts";
+import { type Plan, type PlanOptions, planOf, type Trouble } from "./plan.ts";
+
+/** The smallest form of a failing seed that was found. */
+interface Shrunk {
+  readonly options: PlanOptions;
+  readonly failure: string;
+}
+
+/**
+ * Simplifies a failing seed: turns troubles off one by one, then shortens the storm. Keeps each step after which the
+ * same invariant still fails. Returns undefined if the seed passes.
+ */
+export async function shrink({ seed, options }: Job): Promise<Shrunk | undefined> {
+  const failure = await failureOf({ seed, options });
+  if (failure === undefined) return undefined;
+  let best = { options, failure };
+  const tryOut = async (next: PlanOptions): Promise<void> => {
+    const failure = await failureOf({ seed, options: next });
+    if (failure !== undefined && invariantOf(failure) === invariantOf(best.failure))
+      best = { options: next, failure };
+  };
+  for (const trouble of planOf(seed, options).troubles)
+    await tryOut({ ...best.options, off: [...(best.options.off ?? []), trouble] });
+  for (const stormMs of [20_000, 10_000, 5000]) await tryOut({ ...best.options, stormMs });
+  return best;
+}
+
+/** Runs a seed in a thread of its own, which a crash of the simulation ends. */
+async function failureOf(job: Job): Promise<string | undefined> {
+  const { failures } = await campaign({ jobs: [job].values() });
+  return failures[0]?.failure;
+}
+
+function invariantOf(failure: string): string | undefined {
+  return failure.split(" ")[0];
+}
+
+/** Returns the command that repeats a seed. */
+export function commandOf(plan: Pick<Plan, "seed">, options: PlanOptions): string {
+  const parts = [`smalti simulate --seed ${plan.seed}`];
+  if (options.epochs === true) parts.push("--epochs");
+  if (options.registers === true) parts.push("--registers");
+  if (options.consensus !== undefined) parts.push(`--consensus ${options.consensus}`);
+  if (options.n !== undefined) parts.push(`--writers ${options.n}`);
+  if (options.adversary !== undefined) parts.push(`--adversary ${options.adversary}`);
+  if (options.stormMs !== undefined) parts.push(`--storm ${options.stormMs / 1000}`);
+  if (options.cheats !== undefined) parts.push(`--cheats ${options.cheats}`);
+  if (options.readers !== undefined) parts.push(`--readers ${options.readers}`);
+  const { fault } = options;
+  if (fault !== undefined) parts.push(`--fault ${fault.what}@${fault.host}:${fault.step}`);
+  const off: readonly Trouble[] = options.off ?? [];
+  if (off.length > 0) parts.push(`--off ${off.join(",")}`);
+  return parts.join(" ");
+}

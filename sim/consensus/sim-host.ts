@@ -1,0 +1,392 @@
+import type { LaterEffect, LoopClock } from "../../src/app/host/loop/index.ts";
+import {
+  Archive,
+  type CertifiedHead,
+  type HostStore,
+  openHostStore,
+} from "../../src/app/host/store/index.ts";
+import { type Digest, Prng, runToEnd } from "../../src/core/base/index.ts";
+import { encode, fields, optional, read, type Shape, text } from "../../src/core/codec/index.ts";
+import type { AcceptedBatch, BatchRange, Protocol } from "../../src/core/consensus/index.ts";
+import {
+  blobsOf,
+  DirectoryStore,
+  decodeState,
+  EncodedChanges,
+  leavesOf,
+  lookup,
+  type MirrorEvent,
+  type MirrorState,
+  readUpdate,
+  type SignedUpdate,
+  stateKeys,
+} from "../../src/core/mirror/index.ts";
+import type { OpinionView } from "../../src/core/replica/index.ts";
+import { SimBlobStore } from "../kernel/blob-store.ts";
+import { type DiskPlan, SimDisk } from "../kernel/disk.ts";
+import { SimStateStore } from "../kernel/stores.ts";
+import type { Proof, Realm } from "./realm.ts";
+
+export const home = "/data";
+
+/** Answer of a host to a follower over HTTP: certified commits, and a checkpoint note if it has a newer one. */
+export interface News {
+  readonly range: BatchRange;
+  readonly note: string | undefined;
+}
+
+const newsShape =
+  ({ rangeShape }: Pick<Protocol, "rangeShape">): Shape<News> =>
+  (value, what) => {
+    const [range, note] = fields(2)(value, what);
+    return {
+      range: rangeShape(range, `${what}.range`),
+      note: optional(text(1 << 16))(note, `${what}.note`) ?? undefined,
+    };
+  };
+
+/** Common part of simulated writers and readers: a disk, the stores on it, and restarts. */
+export abstract class SimHost {
+  readonly id: string;
+  readonly world: Realm;
+  readonly disk: SimDisk;
+  readonly state: SimStateStore;
+  readonly blobs = new SimBlobStore();
+  readonly random: Prng;
+  /**
+   * Whether its actions are checked. That ends when it starts from an old copy of its disk: it may sign again what it
+   * signed.
+   */
+  isHonest: boolean;
+  isUp = false;
+  /** Down for good: {@link boot} does nothing. */
+  isGone = false;
+  /** Stopped by a signal. What happens meanwhile reaches it when it resumes. */
+  isPaused = false;
+  readonly #missed: (() => void)[] = [];
+  /** Disk fault of its first life. */
+  firstFault: DiskPlan | undefined;
+  /** Error with which its last life stopped by itself. */
+  halted: string | undefined;
+  /** The newest checkpoint that it knows to be certified. */
+  head: CertifiedHead | undefined;
+  store: HostStore | undefined;
+  /** Grows at every start and every crash. Callbacks of an earlier life are ignored. */
+  life = 0;
+  readonly #changes = new Map<Digest, EncodedChanges>();
+  readonly #accepted = new Map<number, AcceptedBatch>();
+  /** Error of its clock, milliseconds, and the growth of that error per millisecond. */
+  skewMs = 0;
+  drift = 0;
+
+  constructor(world: Realm, id: string, isHonest: boolean) {
+    this.world = world;
+    this.id = id;
+    this.isHonest = isHonest;
+    this.random = new Prng(world.random.next());
+    this.disk = new SimDisk(async () => {
+      await world.scheduler.sleep(this.world.syncMs(this.random));
+      await new Promise<void>((resolve) => this.whenAwake(resolve));
+    });
+    this.disk.onCrash = () => this.crash("power");
+    this.state = new SimStateStore((work) => void world.scheduler.after(200, work));
+  }
+
+  abstract readonly machine: { readonly state: MirrorState } | undefined;
+  protected abstract start(life: number): Promise<void>;
+  protected abstract stopRunning(): void;
+
+  /** Starts the host from its disk. */
+  async boot(): Promise<void> {
+    if (this.isUp || this.isGone) return;
+    this.isUp = true;
+    this.world.note("up", this.id, "starts");
+    this.halted = undefined;
+    const life = ++this.life;
+    if (this.firstFault !== undefined) this.disk.plan(this.firstFault);
+    this.firstFault = undefined;
+    try {
+      await this.start(life);
+    } catch (error) {
+      if (life === this.life) this.fatal(error);
+    }
+  }
+
+  /** Replaces its disk by an empty one. */
+  loseAll(): void {
+    this.disk.remove(home);
+    this.state.clear();
+    this.blobs.clear();
+  }
+
+  /**
+   * Stops the host as SIGSTOP does: it does nothing, and its peers notice nothing. Everything missed runs when it
+   * resumes.
+   */
+  pause(forMs: number): void {
+    if (!this.isUp || this.isPaused) return;
+    this.isPaused = true;
+    this.world.scheduler.after(forMs, () => this.#goOn());
+  }
+
+  #goOn(): void {
+    this.isPaused = false;
+    for (const run of this.#missed.splice(0)) run();
+  }
+
+  /** Runs now, or when the paused host resumes. */
+  protected whenAwake(run: () => void): void {
+    if (this.isPaused) this.#missed.push(run);
+    else run();
+  }
+
+  /** Clock for the loop of this life. */
+  protected get clock(): LoopClock {
+    return {
+      nowMs: () => this.wallMs(),
+      elapsedMs: () => this.world.scheduler.nowMs,
+      after: (ms, then) => this.later(ms, then),
+      arrived: () => Promise.resolve(),
+    };
+  }
+
+  /** Runs after `ms` milliseconds if this life still lasts. Returns a function that cancels it. */
+  protected later(ms: number, run: () => void): () => void {
+    const { life } = this;
+    return this.world.scheduler.after(ms, () =>
+      this.whenAwake(() => {
+        if (life === this.life) run();
+      }),
+    );
+  }
+
+  wallMs(): number {
+    const { nowMs } = this.world.scheduler;
+    return Math.floor(this.world.epochMs + nowMs * (1 + this.drift) + this.skewMs);
+  }
+
+  protected async open(): Promise<{ readonly store: HostStore; readonly isGuardWhole: boolean }> {
+    const { disk, state, blobs } = this;
+    await disk.mkdir("/keys");
+    const opened = await openHostStore(home, {
+      files: disk,
+      keysDirectory: "/keys",
+      openState: async () => state,
+      // Large content does not occur in this world.
+      openBlobs: async () => blobs,
+      removeAll: async (path) => {
+        if (path === `${home}/state`) state.clear();
+        disk.remove(path);
+      },
+    });
+    this.head = new Archive(state).certified();
+    return opened;
+  }
+
+  /** Ends the process by a kill or a power cut. A power cut also loses data that was not synced. */
+  crash(how: "kill" | "power"): void {
+    if (this.isUp) {
+      this.isUp = false;
+      this.world.note("down", this.id, how);
+      this.life++;
+      this.stopRunning();
+    }
+    this.isPaused = false;
+    this.#missed.length = 0;
+    this.#accepted.clear();
+    this.#changes.clear();
+    if (how === "power") {
+      this.disk.powerCut(this.random);
+      this.state.powerCut(this.random);
+    } else this.disk.kill();
+  }
+
+  protected fatal(error: unknown): void {
+    const why = error instanceof Error ? error.message : String(error);
+    this.halted = why;
+    this.world.check.halted(this, error);
+    this.crash("kill");
+  }
+
+  protected readonly view = {
+    get: (key: string): Uint8Array | undefined => this.state.get(key),
+    changes: (digest: Digest): EncodedChanges | undefined => this.#changes.get(digest),
+  };
+
+  /** Performs an effect that writers and readers share. Returns false for any other. */
+  protected performShared(effect: LaterEffect): boolean {
+    const { check } = this.world;
+    switch (effect.type) {
+      case "accepted":
+        check.accepted(this, effect.batch);
+        this.world.note("commit", this.id, `commit ${effect.batch.index}`);
+        this.#accepted.set(effect.batch.index, effect.batch);
+        return true;
+      case "executed": {
+        const batch = this.#accepted.get(effect.commit);
+        this.#accepted.delete(effect.commit);
+        if (batch !== undefined) check.executed(this, batch, effect);
+        return true;
+      }
+      case "certified":
+        check.certified(this, effect.due, effect.note);
+        this.head = effect;
+        new Archive(this.state).keepCheckpoint(effect.due.size, effect.note);
+        return true;
+      case "certificate":
+        check.certificate(this, effect.certificate);
+        this.store?.batches.keepCertificate(effect.certificate);
+        return true;
+      case "evidence":
+        this.world.check.found(this, effect.verdict);
+        this.#noteProof(effect.verdict);
+        return true;
+      case "opinion":
+        this.#thinks(effect.view);
+        return true;
+      case "state":
+        return true;
+      case "dropped":
+        this.world.droppedAt(this, effect.code);
+        return true;
+      default:
+        return false;
+    }
+  }
+
+  /** Tells the checks and waiting clients how an update ended at this host. */
+  protected told(event: Extract<MirrorEvent, { type: "finished" }>): void {
+    this.world.check.finished(this, event);
+    this.world.onFinished(this, event);
+  }
+
+  #thinks({ about, opinion }: OpinionView): void {
+    this.world.sometimes(`opinion: ${opinion}`);
+    this.world.note("opinion", this.id, `w${about} ${opinion}`);
+  }
+
+  /** Records that the order convicted a host. */
+  protected convicted(proof: Proof): void {
+    this.world.check.convicted(this, proof);
+    this.#noteProof(proof);
+  }
+
+  #noteProof(proof: Proof): void {
+    this.#noteOnce(`proof of ${proof.offence.split(" ")[0]} by w${proof.author}`);
+  }
+
+  readonly #noted = new Set<string>();
+
+  #noteOnce(text: string): void {
+    if (!this.#noted.has(text)) this.world.note("evidence", this.id, text);
+    this.#noted.add(text);
+  }
+
+  /** Fetches a change list and all blobs that it names. Returns false if this life ended meanwhile. */
+  protected async bring(ref: { readonly digest: Digest }): Promise<boolean> {
+    const { life } = this;
+    if (!(await this.#bringBlob(ref.digest))) return false;
+    const encoded = new EncodedChanges(await this.blobs.read(ref.digest));
+    const list = runToEnd(encoded.read());
+    if (list.ok)
+      for (const digest of blobsOf(list.value).keys())
+        if (!(await this.#bringBlob(digest))) return false;
+    if (life !== this.life) return false;
+    this.#changes.set(ref.digest, encoded);
+    return true;
+  }
+
+  async #bringBlob(digest: Digest): Promise<boolean> {
+    const { life } = this;
+    const lives = (): boolean => life === this.life && this.isUp;
+    while (lives() && !this.blobs.has(digest)) {
+      const bytes = await this.world.content(this, digest);
+      if (lives() && bytes !== undefined) await this.#keep(digest, bytes);
+      if (!this.blobs.has(digest)) await this.world.scheduler.sleep(200 + this.random.below(500));
+    }
+    return lives();
+  }
+
+  async #keep(digest: Digest, bytes: Uint8Array): Promise<void> {
+    try {
+      await this.blobs.putSmall([{ digest, bytes }]);
+    } catch {
+      this.world.sometimes("wrong content refused");
+    }
+  }
+
+  /** Returns a pending update as its publisher signed it. */
+  protected pendingUpdate(id: Digest): SignedUpdate | undefined {
+    const pending = this.machine?.state.pending.get(id);
+    if (pending === undefined) return undefined;
+    const { signatures } = this.world;
+    const update = readUpdate(pending.wire, undefined, signatures.verifier);
+    return update.ok ? update.value : undefined;
+  }
+
+  /** Newest commit whose state is in the store. It may lag a moment behind execution. */
+  get storedCommit(): number {
+    const stored = this.state.get(stateKeys.mirror);
+    const state = stored === undefined ? undefined : decodeState(stored);
+    return state?.ok === true ? state.value.commit.index : 0;
+  }
+
+  get #directories(): DirectoryStore {
+    const read = (root: Digest): Uint8Array | undefined => this.state.get(stateKeys.node(root));
+    return new DirectoryStore(read, () => undefined);
+  }
+
+  /** Returns the digest of a file in the newest state, or undefined if there is none. */
+  contentAt(tree: string, path: string): Digest | undefined {
+    const names = [tree, ...path.split("/")];
+    const entry = lookup(this.#directories, this.machine?.state.trees, names);
+    return entry?.kind === "file" ? entry.digest : undefined;
+  }
+
+  /** Lists all files of the newest state. */
+  *files(): Generator<{ readonly path: string; readonly digest: Digest }> {
+    for (const { path, leaf } of leavesOf(this.#directories, this.machine?.state.trees))
+      if (leaf.kind === "file") yield { path, digest: leaf.digest };
+  }
+
+  /** Encodes the answer to a follower that has the commits up to `after` and a checkpoint of `size`. */
+  async answer(after: number, size: number): Promise<Uint8Array | undefined> {
+    const { life, store } = this;
+    if (store === undefined || !this.isUp || this.isPaused) return undefined;
+    try {
+      const range = await store.batches.range(after);
+      if (life !== this.life) return undefined;
+      const note = (this.head?.due.size ?? 0) > size ? (this.head?.note ?? null) : null;
+      return encode([this.world.network.consensus.rangeValue(range), note]);
+    } catch (error) {
+      return this.unreadable(error);
+    }
+  }
+
+  /**
+   * Handles a record that cannot be read. The host does not serve it and goes on, since other hosts have it. Without a
+   * disk fault this fails the run.
+   */
+  protected unreadable(error: unknown): undefined {
+    if (this.world.hadDiskFault(this)) this.world.sometimes("a damaged record was not served");
+    else this.world.check.halted(this, error);
+  }
+
+  /** Reads batches back from the log for execution. Undefined if this life ended meanwhile. */
+  protected async readBack(range: {
+    readonly after: number;
+    readonly until: number;
+  }): Promise<readonly AcceptedBatch[] | undefined> {
+    const { life, store } = this;
+    this.world.sometimes("batches were read back from the log");
+    const batches = await store?.batches
+      .batches(range.after, range.until)
+      .catch((error) => this.unreadable(error));
+    return life === this.life ? (batches ?? []) : undefined;
+  }
+
+  protected readNews(bytes: Uint8Array): News | undefined {
+    const news = read(bytes, newsShape(this.world.network.consensus), "answer");
+    return news.ok ? news.value : undefined;
+  }
+}

@@ -1,0 +1,86 @@
+import type { Author } from "../../src/core/base/index.ts";
+import type { Certificate } from "../../src/core/consensus/index.ts";
+import {
+  blockFromWire,
+  blockOf,
+  dagConfigOf,
+  readCertificate as readDagCertificate,
+  verifySignedHeader,
+} from "../../src/core/dag/index.ts";
+import {
+  decodePbftMessage,
+  isPbftMessage,
+  pbftConfigOf,
+  readCertificate,
+  verifyCertificate,
+} from "../../src/core/pbft/index.ts";
+import type { HostRecovery } from "../../src/core/replica/index.ts";
+import { decodeMessage } from "./messages.ts";
+import type { Realm } from "./realm.ts";
+
+/** A signed statement, of which an honest writer makes only one per place. */
+export interface Signed {
+  readonly author: Author;
+  /** Name of the place. */
+  readonly at: string;
+  readonly digest: string;
+  /** Round or index of a batch. It grows with what the writer signs. */
+  readonly place: number;
+}
+
+/** Returns the signed statement in a frame, whatever the algorithm is. */
+export function signedIn(frame: Uint8Array): Signed | undefined {
+  if (isPbftMessage(frame)) {
+    const message = decodePbftMessage(frame);
+    if (!message.ok || !("vote" in message.value)) return undefined;
+    const { author, phase, view, index, digest } = message.value.vote;
+    return { author, at: `${phase} ${view} ${index}`, digest, place: index };
+  }
+  const message = decodeMessage(frame);
+  if (!message.ok || message.value.type !== "block") return undefined;
+  const block = blockFromWire(message.value.wire);
+  if (!block.ok) return undefined;
+  const { author, round, digest } = block.value.ref;
+  return { author, at: `${round}`, digest, place: round };
+}
+
+/** Returns the highest place that a host knows from its disk to have signed. */
+export function placeKnown({ guard, records }: HostRecovery, author: Author): number {
+  const rounds = records.map((record) => {
+    // The log has the proposals of a primary because the host voted for them.
+    if ("kind" in record) return record.kind === "proposed" ? (record.name?.place ?? 0) : 0;
+    const ref = blockOf(record)?.ref;
+    return ref?.author === author ? ref.round : 0;
+  });
+  return Math.max(guard.place, ...rounds);
+}
+
+/**
+ * Returns the commit that a certificate is for and how many writers of this network vouch for it, or `undefined` if it
+ * cannot be read.
+ */
+export function vouchedIn(
+  { bytes }: Certificate,
+  { network, signatures }: Pick<Realm, "network" | "signatures">,
+): { readonly index: number; readonly digest: string; readonly writers: number } | undefined {
+  const { verifier } = signatures;
+  if (network.configuration.consensus.algorithm !== "dag") {
+    const read = readCertificate(bytes);
+    if (!read.ok) return undefined;
+    const { index, digest, votes } = read.value;
+    const isWhole = verifyCertificate(read.value, pbftConfigOf(network), verifier).ok;
+    return { index, digest, writers: isWhole ? votes.length : 0 };
+  }
+  const read = readDagCertificate(bytes);
+  if (!read.ok) return undefined;
+  const { index, digest, voters } = read.value;
+  const authors = new Set<Author>();
+  for (const voter of voters) {
+    const header = verifySignedHeader(voter, dagConfigOf(network), verifier);
+    if (!header.ok) continue;
+    const { ref, header: voted } = header.value;
+    if (voted.commitVotes.some((vote) => vote.index === index && vote.digest === digest))
+      authors.add(ref.author);
+  }
+  return { index, digest, writers: authors.size };
+}

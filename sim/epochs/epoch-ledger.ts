@@ -1,0 +1,113 @@
+import type { Digest } from "../../src/core/base/index.ts";
+import { configurationDigest, type EpochConfiguration } from "../../src/core/committee/index.ts";
+import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
+import { decodeState, messageKinds, stateKeys } from "../../src/core/mirror/index.ts";
+
+/** What all hosts of one network must agree on: batches, roots of the log, and successors of epochs. */
+export class EpochLedger {
+  /** Invariants that did not hold. */
+  readonly #failed: unknown[];
+  /** Index → digest and texts of the batch. */
+  readonly #batches = new Map<
+    number,
+    { readonly digest: string; readonly texts: readonly string[] }
+  >();
+  readonly #places = new Map<string, number>();
+  readonly #roots = new Map<number, string>();
+  readonly #nexts = new Map<number, Digest>();
+
+  constructor(failed: unknown[]) {
+    this.#failed = failed;
+  }
+
+  /** Number of epochs whose end some host executed. */
+  get epochs(): number {
+    return this.#nexts.size;
+  }
+
+  /** Number of messages that some host accepted. */
+  get texts(): number {
+    return this.#places.size;
+  }
+
+  require(holds: boolean, what: string): void {
+    if (!holds) this.#failed.push(new Error(what));
+  }
+
+  accepted(name: string, batch: AcceptedBatch): void {
+    const { index, digest } = batch;
+    const texts = textsOf(batch);
+    const known = this.#batches.get(index);
+    this.require(
+      known === undefined || (known.digest === digest && `${known.texts}` === `${texts}`),
+      `${name} accepted a different batch ${index} than the others`,
+    );
+    if (known !== undefined) return;
+    this.#batches.set(index, { digest, texts });
+    for (const text of texts) {
+      const before = this.#places.get(text);
+      this.require(before === undefined, `${text} was ordered twice: ${before} and ${index}`);
+      this.#places.set(text, index);
+    }
+  }
+
+  /** One root for each size, in all epochs. */
+  certified(name: string, size: number, root: Uint8Array): void {
+    const hex = Buffer.from(root).toString("hex");
+    const known = this.#roots.get(size) ?? hex;
+    this.require(known === hex, `${name} has a different root of size ${size}`);
+    this.#roots.set(size, hex);
+  }
+
+  /** No epoch has two successors. */
+  ended(name: string, next: EpochConfiguration): void {
+    const digest = configurationDigest(next);
+    const known = this.#nexts.get(next.epoch) ?? digest;
+    this.require(
+      known === digest,
+      `${name} enters a different epoch ${next.epoch} than the others`,
+    );
+    this.#nexts.set(next.epoch, digest);
+  }
+
+  /** Discards everything after this place. Returns the messages that were there. */
+  cut({ commit, size }: { readonly commit: number; readonly size: number }): readonly string[] {
+    const lost: string[] = [];
+    for (const [index, { texts }] of this.#batches) {
+      if (index <= commit) continue;
+      this.#batches.delete(index);
+      for (const text of texts) this.#places.delete(text);
+      lost.push(...texts);
+    }
+    for (const at of this.#roots.keys()) if (at > size) this.#roots.delete(at);
+    return lost;
+  }
+
+  /** Returns the ledger of a second network that shares the history up to this place. */
+  branch(at: { readonly commit: number; readonly size: number }): EpochLedger {
+    const other = new EpochLedger(this.#failed);
+    for (const [index, batch] of this.#batches) other.#batches.set(index, batch);
+    for (const [text, index] of this.#places) other.#places.set(text, index);
+    for (const [size, root] of this.#roots) other.#roots.set(size, root);
+    other.cut(at);
+    return other;
+  }
+}
+
+/** Returns the application messages of a batch, in order. */
+function textsOf(batch: AcceptedBatch): string[] {
+  return batch.payloads.flatMap(({ segments }) =>
+    segments
+      .filter(({ kind }) => kind === messageKinds.application)
+      .flatMap((segment) => [...messagesOf(segment)].map((bytes) => Buffer.from(bytes).toString())),
+  );
+}
+
+/** Returns the log size in a host's store, which lags a little behind execution; `undefined` without a state. */
+export function storedLogSize(state: {
+  get(key: string): Uint8Array | undefined;
+}): number | undefined {
+  const stored = state.get(stateKeys.mirror);
+  const decoded = stored && decodeState(stored);
+  return decoded?.ok === true ? decoded.value.log.size : undefined;
+}

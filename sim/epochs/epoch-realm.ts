@@ -1,0 +1,72 @@
+import type { CertifiedHead, Contest, HostStore, Stage } from "../../src/app/host/store/index.ts";
+import type { Author, Prng } from "../../src/core/base/index.ts";
+import type { EpochConfiguration, Member, Network } from "../../src/core/committee/index.ts";
+import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
+import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
+import type { DueRecord } from "../../src/core/mirror/index.ts";
+import type { FollowerHost, HostInput, WriterHost } from "../../src/core/replica/index.ts";
+import type { StateStore } from "../../src/io/ports/index.ts";
+import type { Scheduler } from "../kernel/scheduler.ts";
+
+/** A host as its duties and the world of epochs see it. */
+export interface EpochNode {
+  readonly name: string;
+  readonly world: EpochRealm;
+  readonly life: number;
+  readonly epoch: number;
+  readonly network: Network;
+  readonly stage: Stage | undefined;
+  readonly store: HostStore | undefined;
+  readonly member: Member;
+  readonly writer: WriterHost | undefined;
+  readonly follower: FollowerHost | undefined;
+  readonly isUp: boolean;
+  readonly state: StateStore;
+  readonly keys: Set<string>;
+  /** A cheater: it keeps the keys that it claims to have erased. */
+  readonly isHoarder: boolean;
+  readonly head: CertifiedHead | undefined;
+  push(input: HostInput): void;
+  order(kind: number, wire: Uint8Array): void;
+  /** Tells the host that two networks have one name. It orders nothing until its operator decides. */
+  contest(about: Contest): void;
+  /** Returns the name of the key pair that `network` lists for this host. */
+  pair(network: Network): string | undefined;
+}
+
+/** The world of epochs as its hosts see it. */
+export interface EpochRealm {
+  readonly scheduler: Scheduler;
+  readonly random: Prng;
+  readonly genesis: Network;
+  readonly verifier: Verifier;
+  readonly nowMs: number;
+  /** Errors that stopped a host, and violated invariants. */
+  readonly failed: unknown[];
+  signer(name: string): Signer;
+  later(host: EpochNode, ms: number, run: () => void): void;
+  connect(one: EpochNode): void;
+  ban(by: EpochNode, peer: Author): void;
+  disconnect(one: EpochNode): void;
+  reach(from: EpochNode, name: string): EpochNode | undefined;
+  carry(from: EpochNode, to: Author, frame: Uint8Array): void;
+  orderAnywhere(kind: number, wire: Uint8Array): void;
+  /** Voids what was submitted through this host: it need not be ordered any more. */
+  died(host: EpochNode): void;
+  accepted(host: EpochNode, batch: AcceptedBatch): void;
+  certified(host: EpochNode, due: DueRecord, note: string): void;
+  ended(host: EpochNode, next: EpochConfiguration): void;
+}
+
+/** Returns a host as the genesis or its request to join describes it. `pair` names its key pair. */
+export function memberOf(world: EpochRealm, name: string, pair: string): Member {
+  return {
+    name,
+    nodeKey: world.signer(`${name} node`).publicKey,
+    blockKey: world.signer(`${pair} block`).publicKey,
+    cosignKey: world.signer(`${pair} cosign`).publicKey,
+    address: `${name}:1`,
+    http: `http://${name}`,
+    labels: {},
+  };
+}

@@ -1,0 +1,299 @@
+import { Prng } from "../../src/core/base/index.ts";
+import { encodeReady, messageKinds } from "../../src/core/mirror/index.ts";
+import { type ConsensusName, consensusNames } from "../consensus/plan.ts";
+import { refoundTheLiving } from "./epoch-contest.ts";
+import { forgeWithOldKeys } from "./epoch-forger.ts";
+import type { EpochHost } from "./epoch-host.ts";
+import { refound } from "./epoch-refound.ts";
+import { Turncoat } from "./epoch-turncoat.ts";
+import { consensusFor, EpochWorld } from "./epoch-world.ts";
+
+/** The result of one seed. */
+export interface EpochOutcome {
+  readonly epochs: number;
+  readonly acknowledged: number;
+  readonly violation: string | undefined;
+  readonly simulatedMs: number;
+  /** Equal for equal executions. */
+  readonly trace: string;
+  /** Kinds of faults and changes that the seed drew. */
+  readonly drawn: ReadonlySet<string>;
+}
+
+/** Once all faults have ended, the network must converge within this time, virtual milliseconds. */
+const calmMs = 90_000;
+
+/**
+ * Runs one seed. Hosts join, leave and are replaced, keys are renewed, and epochs end in quick succession, while hosts
+ * crash at any step of the hand-over and the network partitions. Then all faults end, and the network must converge.
+ */
+export async function runEpochs(seed: number, consensus?: ConsensusName): Promise<EpochOutcome> {
+  const run = new EpochRun(seed, consensus);
+  await run.troubles();
+  await run.calm();
+  const { world, drawn } = run;
+  const [violation] = world.failed;
+  return {
+    epochs: world.epochs,
+    acknowledged: world.acknowledged.size,
+    violation: violation === undefined ? undefined : describe(violation),
+    simulatedMs: world.scheduler.nowMs,
+    trace: world.trace(),
+    drawn,
+  };
+}
+
+function describe(violation: unknown): string {
+  return violation instanceof Error ? (violation.stack ?? violation.message) : String(violation);
+}
+
+/** Returns the same algorithm for three seeds in a row, since campaigns run only every third one with epochs. */
+function drawnFor(seed: number): ConsensusName {
+  return consensusNames[Math.floor(seed / 3) % consensusNames.length] ?? "dag";
+}
+
+class EpochRun {
+  readonly world: EpochWorld;
+  readonly drawn = new Set<string>();
+  readonly #random: Prng;
+  #isBusy = true;
+
+  /** `first` is the algorithm of the first epoch, by default drawn from the seed. */
+  constructor(seed: number, first = drawnFor(seed)) {
+    this.world = new EpochWorld(seed, { others: 7, consensus: first });
+    this.drawn.add(`begins with ${first}`);
+    this.#random = new Prng(seed ^ 0xe90c);
+  }
+
+  async troubles(): Promise<void> {
+    const { world } = this;
+    await world.boot();
+    world.everyHostAsks(150);
+    this.#load();
+    this.#turn();
+    const boundaries = 3 + this.#random.below(4);
+    for (let i = 0; i < boundaries; i++) {
+      const learner = this.#change();
+      await world.run(500 + this.#random.below(3000));
+      // Mostly the joining host gets the time that its state transfer needs. Otherwise it may have to wait for the next epoch.
+      if (learner !== undefined && this.#random.below(3) > 0) await world.run(4000);
+      this.#trouble();
+      if (this.#random.below(4) === 0) this.#usurp();
+      world.change({ kind: "end-epoch" });
+      if (this.#random.below(4) === 0)
+        this.#atOnce("two ends at once", () => world.change({ kind: "end-epoch" }));
+      await world.run(this.#random.below(2500));
+      if (this.#random.below(2) === 0) this.#trouble();
+      await world.run(1000 + this.#random.below(14_000));
+      this.#mend();
+    }
+    const end = this.#random.below(6);
+    if (end < 2) await this.#loseCommittee();
+    if (end > 3) await this.#loseNobody();
+  }
+
+  /** Makes one writer cheat, which uses up one of the f faults of the committee. */
+  #turn(): void {
+    const { world } = this;
+    const one = this.#pick(world.writers);
+    if (one === undefined) return;
+    const draw = this.#random.below(3);
+    if (draw !== 0)
+      this.#atOnce("a writer keeps the keys that it says it erased", () => {
+        one.isHoarder = true;
+      });
+    if (draw !== 1)
+      this.#atOnce("a writer says again what it said an epoch ago", () => {
+        world.turncoat = new Turncoat(one);
+      });
+  }
+
+  async #loseNobody(): Promise<void> {
+    const { world } = this;
+    this.#mend();
+    await world.run(20_000);
+    if (await refoundTheLiving(world))
+      this.drawn.add("the network is founded anew while its committee lives");
+  }
+
+  /** Destroys more than f writers. The administrators refound the network from what is left. */
+  async #loseCommittee(): Promise<void> {
+    const { world } = this;
+    await world.run(20_000);
+    const { network } = world.newest;
+    const members = network.writers.map(({ name }) => world.host(name));
+    const burnt = members.slice(0, network.faults.f + 1 + this.#random.below(2));
+    const fresh = world.hosts.filter((host) => host.life === 0 && !host.isBurnt);
+    const joining = fresh.slice(0, burnt.length);
+    for (const host of burnt) host.burn();
+    await world.run(this.#random.below(3000));
+    const left = world.hosts.filter(({ isUp, isBurnt }) => isUp && !isBurnt);
+    for (const host of joining) void host.boot();
+    refound(world, left, { joining });
+    this.drawn.add("the committee is lost, and the network founded anew");
+    if (this.#random.below(2) === 0) this.#trouble();
+    await world.run(3000);
+    this.#mend();
+  }
+
+  #atOnce(name: string, act: () => void): void {
+    this.drawn.add(name);
+    act();
+  }
+
+  #load(): void {
+    if (!this.#isBusy) return;
+    this.world.send();
+    this.world.scheduler.after(20 + this.#random.below(200), () => this.#load());
+  }
+
+  #pick(hosts: readonly EpochHost[]): EpochHost | undefined {
+    return hosts[this.#random.below(Math.max(1, hosts.length))];
+  }
+
+  /** Orders a random change for the next epoch. Returns the host that is to join, if there is one. */
+  #change(): EpochHost | undefined {
+    const { world } = this;
+    const { network } = world.newest;
+    const members = network.writers.map(({ name }) => world.host(name));
+    const outside = world.hosts.filter((host) => !members.includes(host) && host.life === 0);
+    const draw = this.#random.below(5);
+    if (draw === 4) {
+      this.drawn.add("another rule");
+      const other = consensusNames[this.#random.below(consensusNames.length)] ?? "dag";
+      world.change({ kind: "rule", ...consensusFor(other, members.length) });
+      return undefined;
+    }
+    const joiner = this.#pick(outside);
+    const leaver = this.#pick(members);
+    if (draw === 0 || joiner === undefined || leaver === undefined) {
+      this.drawn.add("new keys only");
+      return undefined;
+    }
+    if (draw === 3 && members.length > 4) {
+      this.drawn.add("a writer leaves");
+      world.change({ kind: "remove", nodeKey: leaver.member.nodeKey });
+      return undefined;
+    }
+    const isLiar = this.#random.below(4) === 0;
+    if (isLiar)
+      this.#atOnce("a learner says it is ready, and is not there", () => this.#lie(joiner));
+    else void joiner.boot();
+    const join = world.joinOf(joiner);
+    if (draw === 1) {
+      this.drawn.add("a writer joins");
+      world.change({ kind: "add", join });
+    } else {
+      this.drawn.add("a writer is replaced");
+      world.change({ kind: "replace", nodeKey: leaver.member.nodeKey, join });
+    }
+    return joiner;
+  }
+
+  /** One administrator alone signs a change that needs two. */
+  #usurp(): void {
+    const { world } = this;
+    this.drawn.add("one administrator of three wants all the power");
+    const administrators = world.administrators.slice(0, 1).map(({ publicKey }) => publicKey);
+    world.change({ kind: "administrators", administrators, threshold: 1 }, { signers: 1 });
+  }
+
+  /** Has a joining host announced as ready several seconds before it starts. */
+  #lie(joiner: EpochHost): void {
+    const { world } = this;
+    const signer = world.signer(`${joiner.name} node`);
+    world.scheduler.after(1000, () =>
+      world.orderAnywhere(messageKinds.ready, encodeReady(world.newest.network, signer)),
+    );
+    world.scheduler.after(5000 + this.#random.below(15_000), () => void joiner.boot());
+  }
+
+  /** Makes one random fault. The caller chooses the worst moments: just before and after the end of an epoch. */
+  #trouble(): void {
+    const { world } = this;
+    const victim = this.#pick(world.writers);
+    if (victim === undefined) return;
+    switch (this.#random.below(8)) {
+      case 0:
+        return this.#atOnce("a kill", () => this.#kill(victim, "kill"));
+      case 1:
+        return this.#atOnce("a power cut", () => this.#kill(victim, "power"));
+      case 2:
+        return this.#atOnce("a crash at a step of the disk", () => {
+          const what = this.#random.below(2) === 0 ? "crash-before" : "crash-after";
+          victim.disk.plan({ step: 1 + this.#random.below(60), what });
+        });
+      case 3:
+        return this.#atOnce("everybody loses power", () => {
+          for (const host of world.hosts) if (host.isUp) this.#kill(host, "power");
+        });
+      case 4:
+        return this.#atOnce("one is cut off", () => {
+          for (const other of world.hosts) if (other !== victim) world.cut(victim, other);
+        });
+      case 5:
+        return this.#atOnce("a state is lost", () => this.#loseState(victim));
+      case 6:
+        return this.#atOnce("every state is lost", () => {
+          for (const host of world.hosts) if (host.isUp) this.#loseState(host);
+        });
+      default:
+        return this.#atOnce("no quorum on either side", () => {
+          const [one, two] = [world.writers.slice(0, 2), world.writers.slice(2)];
+          for (const a of one) for (const b of two) world.cut(a, b);
+        });
+    }
+  }
+
+  #kill(host: EpochHost, how: "kill" | "power"): void {
+    const { world } = this;
+    host.crash(how);
+    const backMs = 50 + this.#random.below(20_000);
+    world.scheduler.after(backMs, () => void host.boot());
+  }
+
+  /** The host may also crash while it rebuilds the state. */
+  #loseState(host: EpochHost): void {
+    this.#kill(host, "kill");
+    host.state.clear();
+    if (this.#random.below(3) === 0)
+      host.disk.plan({ step: 1 + this.#random.below(20), what: "crash-after" });
+  }
+
+  #mend(): void {
+    this.world.heal();
+    for (const host of this.world.hosts) if (host.life > 0 && !host.isBurnt) void host.boot();
+  }
+
+  /** Ends all faults. All hosts must reach the same epoch, and every accepted message must be ordered once. */
+  async calm(): Promise<void> {
+    const { world } = this;
+    this.#isBusy = false;
+    const isDone = (): boolean => {
+      const { epoch, network, machine } = world.newest;
+      const { erased } = machine?.state.membership ?? { erased: new Set() };
+      // A cheater may have been discarded before the others heard that it erased its keys.
+      const living = network.writers.filter(({ name }) => !world.host(name).isBurnt);
+      if (epoch > 0 && !living.every(({ index }) => erased.has(index))) return false;
+      const up = world.hosts.filter(({ isUp }) => isUp);
+      return up.every((host) => host.epoch === epoch) && world.unordered.length === 0;
+    };
+    for (let ms = 0; ms < calmMs && world.failed.length === 0; ms += 1000) {
+      this.#mend();
+      await world.run(1000);
+      if (ms > 5000 && isDone()) {
+        world.compare();
+        forgeWithOldKeys(world);
+        return;
+      }
+    }
+    if (world.failed.length > 0) return;
+    const where = world.hosts.map(
+      ({ name, epoch, isUp, writer }) =>
+        `${name}:${epoch}${isUp ? "" : " down"}${writer ? "w" : ""}`,
+    );
+    world.failed.push(
+      `the network did not converge: ${where.join(", ")}; unordered: ${world.unordered}`,
+    );
+  }
+}

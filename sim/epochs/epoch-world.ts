@@ -1,0 +1,405 @@
+import { createHash } from "node:crypto";
+import { type Author, type Digest, defined, Prng } from "../../src/core/base/index.ts";
+import {
+  type CommitteeChange,
+  type EpochConfiguration,
+  lineageOf,
+  type Network,
+  networkOf,
+  signJoinRequest,
+} from "../../src/core/committee/index.ts";
+import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
+import { readNote, type Signer, type Verifier } from "../../src/core/crypto/index.ts";
+import { dag, dagOf } from "../../src/core/dag/index.ts";
+import {
+  cutSnapshot,
+  type DueRecord,
+  messageKinds,
+  signChange,
+} from "../../src/core/mirror/index.ts";
+import { collector, pbft, votingOf } from "../../src/core/pbft/index.ts";
+import { certifiedBy } from "../../src/core/proof/index.ts";
+import type { ConsensusName } from "../consensus/plan.ts";
+import { signaturesOf } from "../kernel/crypto.ts";
+import { Scheduler } from "../kernel/scheduler.ts";
+import { EpochHost } from "./epoch-host.ts";
+import { EpochLedger, storedLogSize } from "./epoch-ledger.ts";
+import type { EpochNode, EpochRealm } from "./epoch-realm.ts";
+import type { Turncoat } from "./epoch-turncoat.ts";
+
+const startMs = 1_700_000_000_000;
+
+/** Returns the settings of an algorithm for a committee of `n`. */
+export function consensusFor(name: ConsensusName, n: number): ReturnType<typeof votingOf> {
+  return name === "dag" ? dagOf(n) : votingOf(name, n);
+}
+
+/** The last epoch of a lost committee, and the place from which the refounded network goes on. */
+interface LostPlace {
+  readonly epoch: number;
+  readonly commit: number;
+  readonly size: number;
+}
+
+/** A network of many hosts, some of which are the committee of each epoch, with its clock and its invariants. */
+export class EpochWorld implements EpochRealm {
+  readonly scheduler = new Scheduler();
+  readonly random: Prng;
+  readonly genesis: Network;
+  readonly hosts: readonly EpochHost[];
+  /** Errors that stopped a host, and violated invariants. */
+  readonly failed: unknown[] = [];
+  readonly #signatures = signaturesOf(false);
+  /** Pairs of hosts that cannot reach each other. */
+  readonly #cut = new Set<string>();
+  readonly #lastMs = new Map<string, number>();
+  readonly #links = new Map<string, number>();
+  #session = 0;
+  #nonce = 0;
+  #ticket = 0;
+  /** Ticket → message that is not ordered yet, and the host that took it. */
+  readonly #open = new Map<
+    number,
+    { readonly text: string; readonly host: EpochNode; readonly run: number }
+  >();
+  readonly acknowledged = new Set<string>();
+  readonly #runs = new Map<EpochNode, number>();
+  readonly #ledger = new EpochLedger(this.failed);
+  /** Refounding document → ledger of the second network that it founded. */
+  readonly #branches = new Map<Digest, EpochLedger>();
+  readonly #lost: LostPlace[] = [];
+  readonly #trace = createHash("sha256");
+  /** A writer that repeats what it said in past epochs. */
+  turncoat: Turncoat | undefined;
+
+  /** Number of epochs whose end some host executed. */
+  get epochs(): number {
+    return this.#ledger.epochs;
+  }
+
+  /** Number of messages that some host accepted. */
+  get acceptedTexts(): number {
+    return this.#ledger.texts;
+  }
+
+  constructor(
+    seed: number,
+    {
+      founders = 4,
+      others = 4,
+      lengthMs = 0,
+      consensus = "dag",
+    }: { founders?: number; others?: number; lengthMs?: number; consensus?: ConsensusName } = {},
+  ) {
+    this.random = new Prng(seed);
+    this.hosts = Array.from({ length: founders + others }, (_, i) => new EpochHost(this, `h${i}`));
+    const made = networkOf(
+      {
+        name: `epochs ${seed}`,
+        timeMs: startMs,
+        ...consensusFor(consensus, founders),
+        writers: this.hosts.slice(0, founders).map(({ member }) => member),
+        administrators: this.administrators.map(({ publicKey }) => publicKey),
+        threshold: 2,
+        ...(lengthMs === 0 ? {} : { epochMs: lengthMs }),
+        publishers: [],
+      },
+      [dag, pbft, collector],
+    );
+    if (!made.ok) throw new Error(made.error.detail);
+    this.genesis = made.value;
+  }
+
+  get nowMs(): number {
+    return Math.floor(startMs + this.scheduler.nowMs);
+  }
+
+  get verifier(): Verifier {
+    return this.#signatures.verifier;
+  }
+
+  signer(name: string): Signer {
+    return this.#signatures.signer(name);
+  }
+
+  /** Three administrators. A change needs two of them. */
+  get administrators(): readonly Signer[] {
+    return [0, 1, 2].map((i) => this.signer(`administrator ${i}`));
+  }
+
+  /** Equal for equal executions. Can be called once, at the end. */
+  trace(): string {
+    return this.#trace.digest("hex").slice(0, 16);
+  }
+
+  host(name: string): EpochHost {
+    return defined(
+      this.hosts.find((one) => one.name === name),
+      name,
+    );
+  }
+
+  /** Hosts that run as writers now. */
+  get writers(): readonly EpochHost[] {
+    return this.hosts.filter(({ writer }) => writer !== undefined);
+  }
+
+  /** A host in the newest epoch that any host has reached. */
+  get newest(): EpochHost {
+    const up = this.hosts.filter(({ stage, isBurnt }) => stage !== undefined && !isBurnt);
+    return defined(
+      up.reduce<EpochHost | undefined>(
+        (a, b) => (a === undefined || b.epoch > a.epoch ? b : a),
+        undefined,
+      ),
+      "somebody runs",
+    );
+  }
+
+  async boot(): Promise<void> {
+    for (const { member } of this.hosts.slice(0, this.genesis.writers.length))
+      void this.host(member.name).boot();
+    await this.run(200);
+  }
+
+  run(ms: number): Promise<void> {
+    return this.scheduler.run(this.scheduler.nowMs + ms, () => this.failed.length === 0);
+  }
+
+  /** Has every host ask a random other one for news, at this interval in milliseconds. */
+  everyHostAsks(everyMs: number): void {
+    this.scheduler.after(everyMs, () => {
+      for (const host of this.hosts) {
+        const other = this.hosts[this.random.below(this.hosts.length)];
+        if (other !== undefined && other !== host && !this.isCut(host, other)) void host.ask(other);
+      }
+      this.everyHostAsks(everyMs);
+    });
+  }
+
+  later(host: EpochNode, ms: number, run: () => void): void {
+    const { life } = host;
+    this.scheduler.after(ms, () => {
+      if (life === host.life) run();
+    });
+  }
+
+  // ── links ──
+
+  cut(a: EpochHost, b: EpochHost): void {
+    this.#cut.add([a.name, b.name].sort().join(" "));
+    this.#unlink(a, b);
+  }
+
+  heal(): void {
+    this.#cut.clear();
+    for (const host of this.writers) this.connect(host);
+  }
+
+  isCut(a: EpochNode, b: EpochNode): boolean {
+    return this.#cut.has([a.name, b.name].sort().join(" "));
+  }
+
+  /** Returns a host by its name, if it is up and `from` can reach it. */
+  reach(from: EpochNode, name: string): EpochNode | undefined {
+    const host = this.host(name);
+    return host.isUp && !this.isCut(from, host) ? host : undefined;
+  }
+
+  connect(one: EpochNode): void {
+    for (const other of this.writers) {
+      const pair = [one.name, other.name].sort().join(" ");
+      const isOne = other === one || other.epoch !== one.epoch || this.#links.has(pair);
+      const isStranger = this.#ledgerOf(one) !== this.#ledgerOf(other);
+      if (isOne || isStranger || this.isCut(one, other)) continue;
+      const session = ++this.#session;
+      this.#links.set(pair, session);
+      const author = (of: EpochNode): Author => defined(of.stage?.self, "a writer");
+      one.push({ type: "peer-up", peer: author(other), session });
+      other.push({ type: "peer-up", peer: author(one), session });
+    }
+  }
+
+  /** Breaks the link to a peer that broke a rule. It comes back after a while, as with real hosts. */
+  ban(by: EpochNode, peer: Author): void {
+    const banned = this.writers.find(
+      ({ stage, epoch }) => stage?.self === peer && epoch === by.epoch,
+    );
+    if (banned !== undefined) this.#unlink(by, banned);
+    this.later(by, 5000, () => this.connect(by));
+  }
+
+  disconnect(one: EpochNode): void {
+    for (const other of this.hosts) this.#unlink(one, other);
+  }
+
+  #unlink(a: EpochNode, b: EpochNode): void {
+    if (!this.#links.delete([a.name, b.name].sort().join(" "))) return;
+    for (const [one, other] of [
+      [a, b],
+      [b, a],
+    ] as const) {
+      const peer = other.stage?.self;
+      if (peer !== undefined) one.push({ type: "peer-down", peer });
+    }
+  }
+
+  /** Frames that writers sent to one another. */
+  frames = 0;
+
+  carry(from: EpochNode, to: Author, frame: Uint8Array): void {
+    this.frames++;
+    const target = this.writers.find(
+      ({ stage, epoch }) => stage?.self === to && epoch === from.epoch,
+    );
+    const source = from.stage?.self;
+    if (target === undefined || source === undefined) return;
+    const pair = [from.name, target.name].sort().join(" ");
+    const session = this.#links.get(pair);
+    const link = `${from.name} ${target.name}`;
+    const atMs = Math.max(
+      this.scheduler.nowMs + 1 + this.random.below(30),
+      (this.#lastMs.get(link) ?? 0) + 0.001,
+    );
+    this.#lastMs.set(link, atMs);
+    this.#trace.update(`${link} ${atMs} ${frame.length};`);
+    const old = this.turncoat?.beside(from, frame);
+    this.scheduler.after(atMs - this.scheduler.nowMs, () => {
+      if (session === undefined || this.#links.get(pair) !== session) return;
+      target.push({ type: "message", peer: source, frame });
+      if (old !== undefined) target.push({ type: "message", peer: source, frame: old });
+    });
+  }
+
+  // ── requests ──
+
+  orderAnywhere(kind: number, wire: Uint8Array): void {
+    for (const writer of this.writers) writer.order(kind, wire);
+  }
+
+  /** Submits a change through all writers. Two of three administrators must sign it. */
+  change(change: CommitteeChange, { signers = 2 } = {}): void {
+    const nonce = (++this.#nonce).toString(16).padStart(32, "0");
+    const untilMs = this.nowMs + 1_000_000;
+    const record = { group: this.genesis.group, nonce, untilMs, change };
+    this.orderAnywhere(
+      messageKinds.change,
+      signChange(record, this.administrators.slice(0, signers)).wire,
+    );
+  }
+
+  joinOf({ member, name }: EpochHost): Extract<CommitteeChange, { kind: "add" }>["join"] {
+    const key = (role: string) => this.signer(`${name} 0 ${role}`);
+    const keys = { node: this.signer(`${name} node`), block: key("block"), cosign: key("cosign") };
+    return signJoinRequest(this.genesis.group, member, keys);
+  }
+
+  /** Submits a message through a random writer, if that takes it. */
+  send(): void {
+    const { writers } = this;
+    const host = writers[this.random.below(Math.max(1, writers.length))];
+    const ticket = ++this.#ticket;
+    const text = `m${ticket}`;
+    if (host?.submit(ticket, text) === true)
+      this.#open.set(ticket, { text, host, run: this.#runs.get(host) ?? 0 });
+  }
+
+  /** Discards everything after the place from which the network is refounded. Something else may follow it now. */
+  lost(at: LostPlace): void {
+    this.#lost.push(at);
+    for (const text of this.#ledger.cut(at)) this.acknowledged.delete(text);
+    this.#open.clear();
+  }
+
+  /** Hosts that follow this refounding document are in a second network of the same name from there on. */
+  branch(document: Digest, at: { readonly commit: number; readonly size: number }): void {
+    this.#branches.set(document, this.#ledger.branch(at));
+  }
+
+  #ledgerOf({ stage }: EpochNode): EpochLedger {
+    return this.#ledgerIn(stage?.network);
+  }
+
+  #ledgerIn(network: Network | undefined): EpochLedger {
+    const lineage = network === undefined ? [] : lineageOf(network);
+    const documents = lineage.flatMap(({ parent }) => parent?.at.refounded?.document ?? []);
+    const branch = documents.map((one) => this.#branches.get(one)).find(Boolean);
+    return branch ?? this.#ledger;
+  }
+
+  /** Hosts that joined the second network, or are about to. */
+  get strayed(): readonly EpochHost[] {
+    return this.hosts.filter(({ stage }) => this.#ledgerIn(stage?.newest) !== this.#ledger);
+  }
+
+  /** Voids what was submitted through a host that died: it need not be ordered any more. */
+  died(host: EpochNode): void {
+    this.#runs.set(host, (this.#runs.get(host) ?? 0) + 1);
+  }
+
+  /** Messages that are not ordered although their hosts have lived ever since. */
+  get unordered(): readonly string[] {
+    return [...this.#open.values()]
+      .filter(({ host, run }) => (this.#runs.get(host) ?? 0) === run)
+      .map(({ text }) => text);
+  }
+
+  // ── invariants ──
+
+  /** Whether a host is still in a lost epoch, beyond the place that counts. It will discard what it has from there. */
+  #isVoid({ epoch }: EpochNode, isBeyond: (at: LostPlace) => boolean): boolean {
+    return this.#lost.some((at) => epoch <= at.epoch && isBeyond(at));
+  }
+
+  accepted(host: EpochNode, batch: AcceptedBatch): void {
+    if (this.#isVoid(host, ({ commit }) => batch.index > commit)) return;
+    this.#ledgerOf(host).accepted(host.name, batch);
+    for (const { tickets } of batch.payloads)
+      for (const ticket of tickets) {
+        const open = this.#open.get(ticket);
+        if (open?.host !== host) continue;
+        this.#open.delete(ticket);
+        this.acknowledged.add(open.text);
+      }
+  }
+
+  /** A checkpoint convinces clients that know only the genesis and the hops. Each size has one root in all epochs. */
+  certified(host: EpochNode, { size, root }: DueRecord, note: string): void {
+    if (this.#isVoid(host, (at) => size > at.size)) return;
+    const ledger = this.#ledgerOf(host);
+    ledger.certified(host.name, size, root);
+    const { network } = host;
+    const isCertified = certifiedBy({ network, verifier: this.verifier }, note).ok;
+    ledger.require(isCertified, `${note} is not certified`);
+    const read = readNote(note);
+    const began = network.parent?.at.size ?? 0;
+    ledger.require(
+      read.ok && read.value.checkpoint.epoch === network.epoch && size >= began,
+      `${host.name} took a checkpoint of another epoch`,
+    );
+  }
+
+  /** Hosts with logs of the same size have the same replicated entries. */
+  compare(): void {
+    const seen = new Map<number, { readonly name: string; readonly digest: string }>();
+    for (const { name, isUp, state } of this.hosts) {
+      const size = isUp ? storedLogSize(state) : undefined;
+      if (size === undefined) continue;
+      const hash = createHash("sha256");
+      for (const piece of cutSnapshot(state, new Uint8Array(0))) hash.update(piece);
+      const digest = hash.digest("hex");
+      const other = seen.get(size) ?? { name, digest };
+      seen.set(size, other);
+      if (other.digest !== digest)
+        this.failed.push(`${name} has other entries than ${other.name} at leaf ${size}`);
+    }
+  }
+
+  /** No epoch has two successors, and too few administrators change nothing. */
+  ended(host: EpochNode, next: EpochConfiguration): void {
+    const ledger = this.#ledgerOf(host);
+    ledger.ended(host.name, next);
+    const isAsFounded = `${next.administrators}` === `${this.genesis.configuration.administrators}`;
+    ledger.require(isAsFounded, "one administrator of three appointed others");
+  }
+}

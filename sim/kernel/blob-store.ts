@@ -1,0 +1,146 @@
+import { crc32 } from "node:zlib";
+import { type Digest, limits } from "../../src/core/base/index.ts";
+import { sha256 } from "../../src/core/crypto/index.ts";
+import { BlobError, type BlobStore, type PartialBlob } from "../../src/io/ports/index.ts";
+
+const chunkBytes = limits.blobChunkBytes;
+
+/** A blob store in memory. Complete blobs survive every crash. */
+export class SimBlobStore implements BlobStore {
+  readonly #blobs = new Map<Digest, Uint8Array>();
+  /** `digest.by` → the bytes of an incomplete blob so far. */
+  readonly #partial = new Map<string, Uint8Array>();
+
+  has(digest: Digest): boolean {
+    return this.#blobs.has(digest);
+  }
+
+  size(digest: Digest): number | undefined {
+    return this.#blobs.get(digest)?.length;
+  }
+
+  async putSmall(
+    blobs: readonly { readonly digest: Digest; readonly bytes: Uint8Array }[],
+  ): Promise<void> {
+    for (const { digest, bytes } of blobs) this.#keep(digest, bytes);
+  }
+
+  #keep(digest: Digest, bytes: Uint8Array): void {
+    if (sha256(bytes) !== digest)
+      throw new BlobError("BLOB_CORRUPT", digest, `the bytes are not blob ${digest}`);
+    this.#blobs.set(digest, bytes);
+  }
+
+  async partialSize(digest: Digest, by = ""): Promise<number> {
+    return this.#partial.get(`${digest}.${by}`)?.length ?? 0;
+  }
+
+  async putLarge(
+    { digest, size, offset, by = "" }: PartialBlob,
+    content: AsyncIterable<Uint8Array>,
+  ): Promise<boolean> {
+    if (this.has(digest)) return true;
+    const name = `${digest}.${by}`;
+    const before = this.#partial.get(name)?.subarray(0, size) ?? new Uint8Array(0);
+    if (offset > before.length) throw new Error(`only ${before.length} bytes are there`);
+    const pieces = [before.subarray(0, offset)];
+    for await (const piece of content) pieces.push(Uint8Array.from(piece));
+    const bytes = Buffer.concat(pieces);
+    this.#partial.set(name, bytes);
+    if (bytes.length < size) return false;
+    this.#partial.delete(name);
+    this.#keep(digest, bytes);
+    return true;
+  }
+
+  async putPart(
+    { digest, offset, by = "" }: Omit<PartialBlob, "size">,
+    pieces: readonly Uint8Array[],
+  ): Promise<void> {
+    const bytes = Buffer.concat(pieces);
+    const name = `${digest}.${by}`;
+    const before = this.#partial.get(name) ?? new Uint8Array(0);
+    const after = Buffer.alloc(Math.max(before.length, offset + bytes.length));
+    after.set(before);
+    after.set(bytes, offset);
+    this.#partial.set(name, after);
+  }
+
+  async removePartial({ digest, by = "" }: Pick<PartialBlob, "digest" | "by">): Promise<void> {
+    this.#partial.delete(`${digest}.${by}`);
+  }
+
+  async readPart(
+    { digest, by = "" }: Pick<PartialBlob, "digest" | "by">,
+    start: number,
+    room: Uint8Array,
+  ): Promise<Uint8Array | undefined> {
+    return this.#partial.get(`${digest}.${by}`)?.subarray(start, start + room.length);
+  }
+
+  async read(digest: Digest): Promise<Uint8Array> {
+    const bytes = this.#blobs.get(digest);
+    if (bytes === undefined)
+      throw new BlobError("BLOB_MISSING", digest, `blob ${digest} is not here`);
+    return bytes;
+  }
+
+  async *readMany(
+    digests: readonly Digest[],
+  ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
+    for (const digest of digests) {
+      const bytes = this.#blobs.get(digest);
+      if (bytes !== undefined) yield { digest, bytes };
+    }
+  }
+
+  async sums(
+    digest: Digest,
+  ): Promise<{ readonly chunkBytes: number; readonly sums: Uint8Array } | undefined> {
+    const bytes = this.#blobs.get(digest);
+    if (bytes === undefined || bytes.length <= limits.packedBlobBytesMax) return undefined;
+    const sums = Buffer.alloc(4 * Math.ceil(bytes.length / chunkBytes));
+    for (let at = 0; at < bytes.length; at += chunkBytes)
+      sums.writeUInt32BE(crc32(bytes.subarray(at, at + chunkBytes)), (4 * at) / chunkBytes);
+    return { chunkBytes, sums };
+  }
+
+  async *stream(digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array> {
+    const bytes = await this.read(digest);
+    for (let at = start; at < end; at += chunkBytes)
+      yield bytes.subarray(at, Math.min(end, at + chunkBytes));
+  }
+
+  lend(
+    digest: Digest,
+    { start, end }: { readonly start: number; readonly end: number },
+  ): AsyncGenerator<Uint8Array> {
+    return this.stream(digest, start, end);
+  }
+
+  async *all(after = ""): AsyncGenerator<{ readonly digest: Digest; readonly size: number }> {
+    for (const [digest, { length: size }] of [...this.#blobs].sort())
+      if (digest > after) yield { digest, size };
+  }
+
+  async remove(digests: readonly Digest[]): Promise<void> {
+    for (const digest of digests) this.#blobs.delete(digest);
+  }
+
+  async compact(): Promise<number> {
+    return 0;
+  }
+
+  async close(): Promise<void> {
+    this.#partial.clear();
+  }
+
+  clear(): void {
+    this.#blobs.clear();
+  }
+
+  /** Copies all complete blobs of another store into this one. */
+  takeOver(other: SimBlobStore): void {
+    for (const [digest, bytes] of other.#blobs) this.#blobs.set(digest, bytes);
+  }
+}

@@ -1,0 +1,366 @@
+import { constants } from "node:fs";
+import { dirname } from "node:path";
+import type { Prng } from "../../src/core/base/index.ts";
+import type { FileSystem, OpenFile } from "../../src/io/ports/index.ts";
+
+const sectorBytes = 512;
+
+/** A file as the running program sees it, and the part of it that is durable. */
+interface Content {
+  bytes: Buffer;
+  size: number;
+  durable: Buffer;
+  durableSize: number;
+  /** Smallest size since the last sync. If truncations survive a power cut, no more of the durable bytes is left. */
+  leastSize: number;
+  /** Sectors written since the last sync. */
+  readonly dirty: Set<number>;
+}
+
+/** Faults of one disk operation. A misdirected write lands elsewhere in its file and reports success. */
+export const diskFaults = [
+  "crash-before",
+  "crash-after",
+  "eio",
+  "enospc",
+  "short",
+  "misdirected",
+] as const;
+
+export interface DiskPlan {
+  /** Which operation fails, counted from now on: 1 is the next. */
+  readonly step: number;
+  readonly what: (typeof diskFaults)[number];
+}
+
+/** How an operation proceeds. */
+type Outcome = "go" | "short" | "misdirected" | "then-crash" | "dead";
+
+function errorOf(code: string, path: string): Error {
+  return Object.assign(new Error(`${code}: ${path}`), { code, syscall: "sim" });
+}
+
+function grown(bytes: Buffer, size: number): Buffer {
+  if (size <= bytes.length) return bytes;
+  const larger = Buffer.alloc(Math.max(size, 2 * bytes.length, 4096));
+  bytes.copy(larger);
+  return larger;
+}
+
+function contentOf(bytes: Buffer): Content {
+  return {
+    bytes: Buffer.from(bytes),
+    size: bytes.length,
+    durable: Buffer.from(bytes),
+    durableSize: bytes.length,
+    leastSize: bytes.length,
+    dirty: new Set(),
+  };
+}
+
+/** What a dead process waits for. Every call makes a new promise: a shared one would keep dead worlds in memory. */
+function never(): Promise<never> {
+  return new Promise(() => undefined);
+}
+
+/**
+ * A disk that distinguishes written from durable data. A power cut keeps an arbitrary subset of the unsynced sectors
+ * and names. Reads and writes take no time, syncs do.
+ */
+export class SimDisk implements FileSystem {
+  readonly #files = new Map<string, Content>();
+  /** Durable names and their files. */
+  readonly #durableNames = new Map<string, Content>();
+  readonly #directories = new Set<string>();
+  readonly #syncDelay: () => Promise<void>;
+  #generation = 0;
+  #steps = 0;
+  #plan: DiskPlan | undefined;
+  /** Syncs of files report success and do nothing. */
+  isLying = false;
+  /** Called when the planned fault happens. */
+  onFault: () => void = () => undefined;
+  /** Called when a planned crash is due. The process must die at once. */
+  onCrash: () => void = () => undefined;
+
+  constructor(syncDelay: () => Promise<void>) {
+    this.#syncDelay = syncDelay;
+  }
+
+  /** Operations so far that wrote or synced something. A crash matrix plans a fault for each of them. */
+  get steps(): number {
+    return this.#steps;
+  }
+
+  plan(plan: DiskPlan | undefined): void {
+    this.#plan = plan && { ...plan, step: this.#steps + plan.step };
+  }
+
+  /** Ends all faults. Lost data stays lost. */
+  heal(): void {
+    this.#plan = undefined;
+    this.isLying = false;
+  }
+
+  /** Counts an operation and returns how it proceeds. Throws if the planned fault is an I/O error. */
+  #step(path: string, generation: number): Outcome {
+    if (generation !== this.#generation) return "dead";
+    const plan = this.#plan;
+    if (plan === undefined || ++this.#steps !== plan.step) {
+      if (plan === undefined) this.#steps++;
+      return "go";
+    }
+    this.#plan = undefined;
+    this.onFault();
+    switch (plan.what) {
+      case "crash-before":
+        this.onCrash();
+        return "dead";
+      case "crash-after":
+        return "then-crash";
+      case "short":
+      case "misdirected":
+        return plan.what;
+      default:
+        throw errorOf(plan.what.toUpperCase(), path);
+    }
+  }
+
+  async #stepping<T>(path: string, generation: number, work: (outcome: Outcome) => T): Promise<T> {
+    const outcome = this.#step(path, generation);
+    if (outcome === "dead") return never();
+    const result = work(outcome);
+    if (outcome !== "then-crash") return result;
+    this.onCrash();
+    return never();
+  }
+
+  // ── file system ──
+
+  async open(path: string, flags: number): Promise<OpenFile> {
+    // I19: nothing is touched outside of the directories of the data and the keys.
+    if (!/^\/(data|keys)\//.test(path)) throw new Error(`${path} is no place for a host's files`);
+    const generation = this.#generation;
+    let content = this.#files.get(path);
+    if (content === undefined && (flags & constants.O_CREAT) === 0) throw errorOf("ENOENT", path);
+    if (content !== undefined && (flags & constants.O_EXCL) !== 0) throw errorOf("EEXIST", path);
+    if (content === undefined) {
+      content = contentOf(Buffer.alloc(0));
+      const fresh = content;
+      await this.#stepping(path, generation, () => this.#files.set(path, fresh));
+    }
+    const file = this.#handle(path, content, generation);
+    if ((flags & constants.O_TRUNC) !== 0 && content.size > 0) await file.truncate(0);
+    return file;
+  }
+
+  #handle(path: string, content: Content, generation: number): OpenFile {
+    const write = (parts: readonly Uint8Array[], position: number): Promise<number> =>
+      this.#stepping(path, generation, (outcome) => writeAt(content, parts, { position, outcome }));
+    return {
+      // biome-ignore lint/complexity/useMaxParams: the port's own signature
+      read: async (into, offset, length, position) => {
+        if (generation !== this.#generation) return never();
+        const available = Math.max(0, Math.min(length, content.size - position));
+        content.bytes.copy(into, offset, position, position + available);
+        return { bytesRead: available };
+      },
+      // biome-ignore lint/complexity/useMaxParams: the port's own signature
+      write: async (bytes, offset, length, position) => ({
+        bytesWritten: await write([bytes.subarray(offset, offset + length)], position),
+      }),
+      writev: async (parts, position) => ({ bytesWritten: await write(parts, position) }),
+      truncate: (length) =>
+        this.#stepping(path, generation, () => {
+          content.bytes.fill(0, length, content.size);
+          for (let i = Math.floor(length / sectorBytes); i * sectorBytes < content.size; i++)
+            content.dirty.add(i);
+          content.size = length;
+          content.leastSize = Math.min(content.leastSize, length);
+        }),
+      stat: async () => ({ size: content.size }),
+      datasync: async () => {
+        const image = imageOf(content);
+        await this.#syncDelay();
+        await this.#stepping(path, generation, () => {
+          if (!this.isLying) settle(content, image);
+        });
+      },
+      close: async () => undefined,
+    };
+  }
+
+  async mkdir(path: string): Promise<void> {
+    this.#directories.add(path);
+  }
+
+  async readdir(path: string): Promise<readonly string[]> {
+    if (!this.#directories.has(path)) throw errorOf("ENOENT", path);
+    const names = [...this.#files.keys()].filter((name) => dirname(name) === path);
+    return names.map((name) => name.slice(path.length + 1)).sort();
+  }
+
+  async unlink(path: string): Promise<void> {
+    if (!this.#files.has(path)) throw errorOf("ENOENT", path);
+    await this.#stepping(path, this.#generation, () => this.#files.delete(path));
+  }
+
+  async syncDirectory(path: string): Promise<void> {
+    const generation = this.#generation;
+    const now = new Map([...this.#files].filter(([name]) => dirname(name) === path));
+    await this.#syncDelay();
+    await this.#stepping(path, generation, () => {
+      for (const name of this.#durableNames.keys())
+        if (dirname(name) === path && !now.has(name)) this.#durableNames.delete(name);
+      for (const [name, content] of now) this.#durableNames.set(name, content);
+    });
+  }
+
+  // ── crashes, damage and backups ──
+
+  /** Ends the process. Its pending operations never complete. */
+  kill(): void {
+    this.#generation++;
+    this.#plan = undefined;
+  }
+
+  /** Cuts the power. Unsynced sectors, truncations and names survive or not, at random. */
+  powerCut(random: Prng): void {
+    this.kill();
+    for (const [name, content] of this.#files) {
+      if (!this.#durableNames.has(name) && random.chance(0.5))
+        this.#durableNames.set(name, content);
+    }
+    for (const name of [...this.#durableNames.keys()])
+      if (!this.#files.has(name) && random.chance(0.5)) this.#durableNames.delete(name);
+    this.#files.clear();
+    for (const [name, content] of this.#durableNames) {
+      lose(content, random);
+      this.#files.set(name, content);
+    }
+  }
+
+  /** Removes `path` and everything below it, for good. */
+  remove(path: string): void {
+    for (const name of [...this.#files.keys()]) {
+      if (name !== path && !name.startsWith(`${path}/`)) continue;
+      this.#files.delete(name);
+      this.#durableNames.delete(name);
+    }
+  }
+
+  /** Flips a random bit in one of the files whose names contain `part`. Returns false if there is none. */
+  rot(part: string, random: Prng): boolean {
+    const files = [...this.#files].filter(([name, { size }]) => name.includes(part) && size > 0);
+    const content = files[random.below(Math.max(1, files.length))]?.[1];
+    if (content === undefined) return false;
+    const at = random.below(content.size);
+    content.bytes[at] = (content.bytes[at] ?? 0) ^ (1 << random.below(8));
+    content.durable = Buffer.from(content.bytes.subarray(0, content.size));
+    content.durableSize = content.size;
+    content.leastSize = content.size;
+    return true;
+  }
+
+  /** Copies everything that is durable. */
+  backup(): ReadonlyMap<string, Buffer> {
+    return new Map(
+      [...this.#durableNames].map(([name, { durable, durableSize }]) => [
+        name,
+        Buffer.from(durable.subarray(0, durableSize)),
+      ]),
+    );
+  }
+
+  restore(backup: ReadonlyMap<string, Buffer>): void {
+    this.kill();
+    this.#files.clear();
+    this.#durableNames.clear();
+    for (const [name, bytes] of backup) {
+      const content = contentOf(bytes);
+      this.#files.set(name, content);
+      this.#durableNames.set(name, content);
+    }
+  }
+}
+
+function writeAt(
+  content: Content,
+  parts: readonly Uint8Array[],
+  { position, outcome }: { readonly position: number; readonly outcome: Outcome },
+): number {
+  const whole = Buffer.concat(parts);
+  const bytes = outcome === "short" ? whole.subarray(0, Math.max(0, whole.length - 5)) : whole;
+  const at = outcome === "misdirected" ? Math.max(0, position - sectorBytes) : position;
+  content.bytes = grown(content.bytes, Math.max(position, at) + bytes.length);
+  bytes.copy(content.bytes, at);
+  content.size = Math.max(content.size, position + bytes.length);
+  const end = at + bytes.length;
+  for (let i = Math.floor(at / sectorBytes); i * sectorBytes < end; i++) content.dirty.add(i);
+  return bytes.length;
+}
+
+/** What a sync makes durable: the size when it began, and the sectors written until then. */
+interface Image {
+  readonly size: number;
+  readonly sectors: ReadonlyMap<number, Buffer>;
+}
+
+function sectorOf({ bytes, size }: { bytes: Buffer; size: number }, i: number): Buffer {
+  return bytes.subarray(i * sectorBytes, Math.min((i + 1) * sectorBytes, size));
+}
+
+function imageOf(content: Content): Image {
+  const sectors = new Map<number, Buffer>();
+  for (const i of content.dirty) sectors.set(i, Buffer.from(sectorOf(content, i)));
+  return { size: content.size, sectors };
+}
+
+/** Completes a sync. Sectors that changed in the meantime stay unsynced. */
+function settle(content: Content, { size, sectors }: Image): void {
+  content.durable = grown(content.durable, size).fill(0, size, content.durableSize);
+  content.durableSize = size;
+  content.leastSize = Math.min(size, content.size);
+  for (const [i, sector] of sectors) {
+    sector.copy(content.durable, i * sectorBytes);
+    if (sectorOf(content, i).equals(sector)) content.dirty.delete(i);
+  }
+}
+
+/**
+ * Applies a power cut to a file: all unsynced sectors survive, none, the first ones, or a random subset. So do
+ * truncations, whatever becomes of the sectors: a file that was written anew may be empty.
+ */
+function lose(content: Content, random: Prng): void {
+  const { dirty, size, durableSize, leastSize } = content;
+  const isTruncated = leastSize < durableSize && random.chance(0.5);
+  const durable = content.durable.subarray(0, isTruncated ? leastSize : durableSize);
+  const fate = random.below(4);
+  const sectors = [...dirty].sort((a, b) => a - b);
+  const torn = random.below(sectors.length + 1);
+  const survives = (i: number): boolean => {
+    if (fate === 0) return false;
+    if (fate === 1) return true;
+    return fate === 2 ? i < torn : random.chance(0.5);
+  };
+  const kept = sectors.filter((_, i) => survives(i));
+  const newest = Math.max(
+    durable.length,
+    ...kept.map((i) => Math.min(size, (i + 1) * sectorBytes)),
+  );
+  const left = Buffer.alloc(newest);
+  durable.copy(left);
+  for (const i of kept)
+    content.bytes.copy(
+      left,
+      i * sectorBytes,
+      i * sectorBytes,
+      Math.min(size, (i + 1) * sectorBytes),
+    );
+  content.bytes = left;
+  content.size = left.length;
+  content.durable = Buffer.from(left);
+  content.durableSize = left.length;
+  content.leastSize = left.length;
+  dirty.clear();
+}

@@ -1,0 +1,140 @@
+import { leadersOf } from "../../src/core/dag/index.ts";
+import { ownBlock } from "../adversaries/adversary.ts";
+import type { ConsensusName } from "../consensus/plan.ts";
+import { planOf, troubles } from "../consensus/plan.ts";
+import { World } from "../consensus/world.ts";
+import { Timeline } from "./timeline.ts";
+
+/** A network of four in which nobody fails, and nothing is lost. */
+const calm = { n: 4, off: troubles, cheats: 0, readers: 0 } as const;
+/** Delay of a message that the adversary does not hold back, milliseconds. */
+const delayMs = 10;
+/** Interval at which the adversary looks whose turn it is, milliseconds. Shorter than the delay of a message. */
+const lookMs = 2;
+/** Longest time that writers of the DAG wait for a leader, milliseconds. */
+const leaderTimeoutMs = 250;
+
+/** How long an algorithm was kept from deciding, and how it recovered. */
+export interface Undecided {
+  readonly consensus: ConsensusName;
+  /** Time without a decision although no message was lost, milliseconds. */
+  readonly undecidedMs: number;
+  /** Number of successive leaders whose messages came too late. */
+  readonly turns: number;
+  /** Time from the end of the attack to the first decision, milliseconds. */
+  readonly escapeMs: number;
+  /** Number of client messages that were ordered in the end. */
+  readonly accepted: number;
+  /** A picture of the attack. */
+  readonly svg: string;
+}
+
+/**
+ * Plays the impossibility result of Fischer, Lynch and Paterson (1985) against the unmodified hosts. The adversary sees
+ * everything, but it neither drops nor forges messages. It delays those of one host at a time, the one whose turn it
+ * is, until the others have given up on that host. So nothing is decided for `forMs`. Then delays are bounded.
+ */
+export async function playFlp(consensus: ConsensusName, forMs = 8000): Promise<Undecided> {
+  const plan = planOf(1, { ...calm, consensus });
+  const rule = { name: "three", budget: { n: 4, f: 1, c: 0, k: 0 } } as const;
+  const world = new World({
+    ...plan,
+    rule,
+    leaders: 1,
+    corrupt: new Map(),
+    isShort: false,
+    syncMs: 1,
+  });
+  world.links.weather = { delayMs, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
+  const timeline = new Timeline({ fromMs: 850, toMs: 2450 });
+  timeline.watch(world);
+  const { scheduler, check, writers } = world;
+  const adversary = new Adversary(world);
+  const goesOn = (): boolean => check.failure === undefined;
+  await world.start();
+  await scheduler.run(900, goesOn);
+  const startMs = scheduler.nowMs;
+  for (const writer of writers) {
+    const text = `said by ${writer.id}`;
+    world.submitted.set(text, writer.id);
+    writer.append(Buffer.from(text));
+  }
+  adversary.begin();
+  await scheduler.run(startMs + forMs, goesOn);
+  const isUndecided = check.messages.length === 0;
+  const undecidedMs = isUndecided ? forMs : 0;
+  adversary.end();
+  const freeMs = scheduler.nowMs;
+  while (check.messages.length === 0 && scheduler.nowMs < freeMs + 60_000)
+    await scheduler.run(scheduler.nowMs + lookMs, goesOn);
+  const escapeMs = scheduler.nowMs - freeMs;
+  await scheduler.run(scheduler.nowMs + 5000, goesOn);
+  if (check.failure !== undefined) throw new Error(check.failure);
+  return {
+    ...{ consensus, undecidedMs, turns: adversary.turns, escapeMs },
+    accepted: check.messages.length,
+    svg: timeline.svg(`${consensus}: nothing is lost, and nothing is decided`),
+  };
+}
+
+/** Holds back the messages of the host whose turn it is, until the turn passes on. */
+class Adversary {
+  readonly #world: World;
+  #held: string | undefined;
+  #isOver = false;
+  turns = 0;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  begin(): void {
+    if (this.#isOver) return;
+    if (this.#world.plan.consensus === "dag") return this.#delayLeaders();
+    const turn = this.#whoseTurn();
+    if (turn !== this.#held) {
+      const before = this.#held;
+      // By then all others have gone on without it.
+      this.#world.scheduler.after(2 * delayMs, () => {
+        if (before !== this.#held) this.#release(before);
+      });
+      this.#held = turn;
+      this.turns++;
+      this.#world.note("trouble", turn, `${turn} is held up`);
+      for (const { id } of this.#world.writers) if (id !== turn) this.#world.links.block(turn, id);
+    }
+    this.#world.scheduler.after(lookMs, () => this.begin());
+  }
+
+  end(): void {
+    this.#isOver = true;
+    this.#release(this.#held);
+    this.#held = undefined;
+  }
+
+  #release(held: string | undefined): void {
+    for (const { id } of this.#world.writers)
+      if (held !== undefined && id !== held) this.#world.links.unblock(held, id);
+  }
+
+  /** Delays the leader's block of each round of the DAG until nobody waits for it any more. */
+  #delayLeaders(): void {
+    const { writers } = this.#world;
+    for (const writer of writers)
+      writer.outgoing = (frame) => {
+        const round = this.#isOver ? undefined : ownBlock(writer, frame)?.ref.round;
+        const [leader] = round === undefined ? [] : leadersOf(round, writers.length, 1);
+        if (leader?.author !== writer.author) return [{ frame }];
+        this.turns = Math.max(this.turns, leader.round);
+        return [{ frame, extraMs: 2 * leaderTimeoutMs }];
+      };
+  }
+
+  /** Returns the primary of the lowest view. The held host does not count: it hears the others and may be ahead. */
+  #whoseTurn(): string {
+    const { writers } = this.#world;
+    const others = writers.filter(({ id }) => id !== this.#held);
+    const views = others.map(({ machine }) => machine?.vitals.own["view"] ?? 0);
+    return `w${Math.min(...views) % writers.length}`;
+  }
+}

@@ -1,0 +1,190 @@
+import { createHash } from "node:crypto";
+import {
+  RegisterClient,
+  type RegisterWay,
+  type ServerOf,
+} from "../../src/app/client/registers/index.ts";
+import { CodedError, type Digest, defined, Prng, toHex } from "../../src/core/base/index.ts";
+import { type Network, networkOf, successorOf } from "../../src/core/committee/index.ts";
+import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
+import { dag, dagOf } from "../../src/core/dag/index.ts";
+import { signaturesOf } from "../kernel/crypto.ts";
+import { Scheduler } from "../kernel/scheduler.ts";
+import { RegisterHost, type RegisterRealm } from "./register-host.ts";
+
+const startMs = 1_700_000_000_000;
+
+/** A world of registers only: hosts that serve them, one epoch after another, and links that lose and delay. */
+export class RegisterWorld implements RegisterRealm {
+  readonly scheduler = new Scheduler();
+  readonly random: Prng;
+  readonly hosts: readonly RegisterHost[];
+  readonly #signatures = signaturesOf(false);
+  readonly #networks: Network[] = [];
+  readonly #trace = createHash("sha256");
+  /** Messages lost of every thousand. */
+  lost = 0;
+  delayMs = 5;
+
+  constructor(seed: number, { founders = 4, others = 8 } = {}) {
+    this.random = new Prng(seed);
+    this.hosts = Array.from(
+      { length: founders + others },
+      (_, i) => new RegisterHost(this, `h${i}`),
+    );
+    const writers = this.hosts.slice(0, founders).map((host) => host.member(0));
+    const administrators = [this.signer("administrator").publicKey];
+    const about = { name: `registers ${seed}`, timeMs: startMs, administrators, threshold: 1 };
+    const made = networkOf({ ...about, ...dagOf(founders), writers, publishers: [] }, [dag]);
+    if (!made.ok) throw new Error(made.error.detail);
+    this.#networks.push(made.value);
+  }
+
+  get nowMs(): number {
+    return this.scheduler.nowMs;
+  }
+
+  get verifier(): Verifier {
+    return this.#signatures.verifier;
+  }
+
+  signer(name: string): Signer {
+    return this.#signatures.signer(name);
+  }
+
+  sleep(ms: number): Promise<void> {
+    return this.scheduler.sleep(ms);
+  }
+
+  trace(): string {
+    return this.#trace.digest("hex").slice(0, 16);
+  }
+
+  note(text: string): void {
+    this.#trace.update(`${this.nowMs.toFixed(3)} ${text}\n`);
+  }
+
+  get newest(): Network {
+    return defined(this.#networks.at(-1), "there is a first epoch");
+  }
+
+  network(epoch: number): Network {
+    return defined(this.#networks[epoch], `epoch ${epoch}`);
+  }
+
+  host(name: string): RegisterHost {
+    return defined(
+      this.hosts.find((one) => one.name === name),
+      name,
+    );
+  }
+
+  membersOf({ writers }: Network): readonly RegisterHost[] {
+    return writers.map(({ name }) => this.host(name));
+  }
+
+  async boot(): Promise<void> {
+    for (const host of this.membersOf(this.newest)) {
+      host.joined = 0;
+      void host.boot(0);
+    }
+    await this.run(100);
+  }
+
+  run(ms: number): Promise<void> {
+    return this.scheduler.run(this.nowMs + ms, () => true);
+  }
+
+  /** Begins the next epoch with these members. Each host enters it at a random time within `withinMs`. */
+  begin(members: readonly RegisterHost[], withinMs: number): void {
+    const before = this.newest;
+    const epoch = before.epoch + 1;
+    const { configuration } = before;
+    const { faults, consensus } =
+      members.length === configuration.members.length ? configuration : dagOf(members.length);
+    const next = successorOf(before, {
+      configuration: {
+        ...configuration,
+        epoch,
+        faults,
+        consensus,
+        members: members.map((one) => one.member(epoch)),
+      },
+      at: {
+        size: epoch,
+        root: new Uint8Array(32),
+        note: "",
+        commit: { index: epoch, digest: "0".repeat(64) as Digest },
+      },
+      tsMs: Math.floor(startMs + this.nowMs),
+    });
+    if (!next.ok) throw new Error(next.error.detail);
+    this.#networks.push(next.value);
+    this.note(`epoch ${epoch}: ${members.map(({ name }) => name).join(" ")}`);
+    for (const host of members) host.joined ??= epoch;
+    for (const host of this.hosts.filter(({ joined }) => joined !== undefined))
+      this.scheduler.after(this.random.below(withinMs), () => void host.comeTo(epoch));
+  }
+
+  /** A client that knows the first epoch and learns of later ones from the servers, or never if `isPinned`. */
+  client(of: { readonly isPinned?: boolean } = {}): RegisterClient {
+    const way = this.clientWay(of);
+    return new RegisterClient({ way, verifier: this.verifier, nowMs: () => this.nowMs });
+  }
+
+  clientWay({ isPinned = false } = {}): RegisterWay {
+    let known = 0;
+    const learn = (epoch: number): void => {
+      if (!isPinned) known = Math.max(known, epoch);
+    };
+    return this.wayOf("client", () => known, learn);
+  }
+
+  wayOf(name: string, known: () => number, learn: (epoch: number) => void): RegisterWay {
+    const network = (): Network => this.network(known());
+    return {
+      get network(): Network {
+        return network();
+      },
+      ask: (server, request, { signal }) => this.#carry(name, { server, request, signal }),
+      advance: async (server) => {
+        await this.sleep(this.#delay());
+        const before = known();
+        learn(this.host(server.name).epoch);
+        return known() > before;
+      },
+      later: (ms, run) => this.scheduler.after(ms, run),
+      nonce: () => toHex(Uint8Array.from({ length: 32 }, () => this.random.below(256))) as Digest,
+      below: (n) => this.random.below(Math.max(1, n)),
+    };
+  }
+
+  #delay(): number {
+    const isSlow = this.random.chance(0.05);
+    return 1 + this.random.below(this.delayMs * (isSlow ? 40 : 1));
+  }
+
+  /** Carries a request and its answer. If either is lost, the promise stays pending until the caller aborts. */
+  async #carry(
+    from: string,
+    of: { readonly server: ServerOf; readonly request: Uint8Array; readonly signal: AbortSignal },
+  ): Promise<Uint8Array> {
+    const { server, request, signal } = of;
+    const lost = new Promise<never>((_, reject) => {
+      signal.addEventListener("abort", () => reject(new CodedError("ABORTED", "called off")));
+    });
+    lost.catch(() => undefined);
+    const isLost = (): boolean => this.random.below(1000) < this.lost;
+    await this.sleep(this.#delay());
+    if (isLost()) return lost;
+    const said = await this.host(server.name).answer(request);
+    await this.sleep(this.#delay());
+    if (said === undefined || isLost()) return lost;
+    if (said instanceof Uint8Array) {
+      this.note(`${server.name} answers ${from}: ${said.length}`);
+      return said;
+    }
+    const { refused: code } = said;
+    throw Object.assign(new CodedError(code, code), code === "ECONNREFUSED" ? {} : { status: 409 });
+  }
+}

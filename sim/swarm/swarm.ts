@@ -1,0 +1,171 @@
+import { Prng } from "../../src/core/base/index.ts";
+import type { Ask, Encounter, Progress, Told } from "../../src/core/broadcast/index.ts";
+import { sha256 } from "../../src/core/crypto/index.ts";
+import { signaturesOf } from "../kernel/crypto.ts";
+import { Scheduler } from "../kernel/scheduler.ts";
+import { SwarmHost, type SwarmKind, type SwarmWorld } from "./swarm-host.ts";
+
+const startMs = 1_700_000_000_000;
+/** Time-out for an answer, milliseconds. */
+const patienceMs = 5000;
+/** Size of a message with news: a range of commits and a checkpoint, bytes. */
+const newsBytes = 700;
+const askBytes = 120;
+
+export interface SwarmOptions {
+  readonly seed: number;
+  readonly readers: number;
+  /** Share of the messages that are lost. */
+  readonly loss?: number;
+  /** Kind of dishonest reader → its share of all readers. */
+  readonly kinds?: Partial<Record<SwarmKind, number>>;
+}
+
+/** Delivery of a commit to a host that did not have it. */
+export interface SwarmWay {
+  readonly from: SwarmHost;
+  readonly to: SwarmHost;
+  readonly commit: number;
+  readonly sentMs: number;
+  readonly atMs: number;
+}
+
+/** Four writers and thousands of readers that run only the broadcast, with the state machines of real hosts. */
+export class Swarm implements SwarmWorld {
+  readonly group = sha256(Buffer.from("swarm"));
+  readonly scheduler = new Scheduler();
+  readonly random: Prng;
+  readonly signatures = signaturesOf(false);
+  readonly hosts: readonly SwarmHost[];
+  readonly anchors: SwarmWorld["anchors"];
+  readonly #byUrl: ReadonlyMap<string, SwarmHost>;
+  readonly #loss: number;
+  #height = 0;
+  /** First delivery of each commit to each host. */
+  readonly ways: SwarmWay[] = [];
+  /** Whether two hosts reach each other. Replace it to divide the network. */
+  hears: (one: SwarmHost, other: SwarmHost) => boolean = () => true;
+
+  constructor({ seed, readers, loss = 0, kinds = {} }: SwarmOptions) {
+    this.random = new Prng(seed);
+    this.#loss = loss;
+    this.anchors = [0, 1, 2, 3].map((i) => ({
+      url: `http://w${i}.example`,
+      key: this.signatures.signer(`w${i}`).publicKey,
+    }));
+    const others = Object.entries(kinds).flatMap(([kind, share]) =>
+      Array<SwarmKind>(Math.round(share * readers)).fill(kind as SwarmKind),
+    );
+    const all = [...others, ...Array<SwarmKind>(readers - others.length).fill("honest")];
+    this.hosts = [
+      ...this.anchors.map((_, i) => new SwarmHost(this, `w${i}`, "writer")),
+      ...this.random
+        .shuffled(all)
+        .map((kind, i) => new SwarmHost(this, `${kind === "sybil" ? "sybil" : "r"}${i}`, kind)),
+    ];
+    this.#byUrl = new Map(this.hosts.map((host) => [host.url, host]));
+  }
+
+  get nowMs(): number {
+    return startMs + this.scheduler.nowMs;
+  }
+
+  get honest(): readonly SwarmHost[] {
+    return this.hosts.filter(({ kind, isUp }) => kind === "honest" && isUp);
+  }
+
+  after(ms: number, run: () => void): () => void {
+    return this.scheduler.after(ms, run);
+  }
+
+  run(ms: number): Promise<void> {
+    return this.scheduler.run(this.scheduler.nowMs + ms, () => true);
+  }
+
+  /** Starts the writers at once, and each reader at a random time within `inMs`. */
+  start(inMs: number): void {
+    for (const host of this.hosts)
+      if (host.kind === "writer") host.start();
+      else this.after(this.random.below(inMs), () => host.start());
+  }
+
+  /** Gives the writers a new commit, and returns its number. */
+  publish(): number {
+    const commit = ++this.#height;
+    const leaseS = Math.floor(this.nowMs / 1000);
+    for (const host of this.hosts)
+      if (host.kind === "writer")
+        this.after(this.random.below(20), () =>
+          host.advance({ epoch: 0, commit, size: commit, leaseS }),
+        );
+    return commit;
+  }
+
+  #arrives(from: SwarmHost, to: SwarmHost, bytes: number): boolean {
+    from.sent.messages++;
+    from.sent.bytes += bytes;
+    return to.isUp && this.hears(from, to) && !this.random.chance(this.#loss);
+  }
+
+  get #delayMs(): number {
+    return 10 + this.random.below(90);
+  }
+
+  exchange(from: SwarmHost, encounter: Encounter): void {
+    const to = this.#byUrl.get(encounter.url);
+    const give = (answer: Uint8Array | undefined, ms: number): void => {
+      this.after(ms, () => {
+        from.gossip.answered(encounter, answer, this.nowMs);
+        from.look();
+      });
+    };
+    if (to === undefined || !this.#arrives(from, to, encounter.message.length))
+      return give(undefined, patienceMs);
+    this.after(this.#delayMs, () => {
+      const answer = to.gossip.asked(encounter.message, this.nowMs);
+      if (!answer.ok || !this.#arrives(to, from, answer.value.length)) give(undefined, patienceMs);
+      else give(answer.value, this.#delayMs);
+    });
+  }
+
+  follow(from: SwarmHost, ask: Ask): void {
+    const to = this.#byUrl.get(ask.source);
+    const isThere = to !== undefined && this.#arrives(from, to, askBytes);
+    if (!isThere) {
+      this.after(patienceMs, () => {
+        from.following.told(ask, "silent", this.nowMs);
+        from.look();
+      });
+      return;
+    }
+    this.after(this.#delayMs, () =>
+      to.followed(from, ask, (told, progress) =>
+        this.#tell({ from: to, to: from }, { ask, told, progress }),
+      ),
+    );
+  }
+
+  #tell(
+    { from, to }: Pick<SwarmWay, "from" | "to">,
+    { ask, told, progress }: { ask: Ask; told: Told; progress: Progress },
+  ): void {
+    const [isNews, sentMs] = [told === "news", this.nowMs];
+    const isLost = !this.#arrives(from, to, isNews ? newsBytes : askBytes);
+    this.after(isLost ? patienceMs : this.#delayMs, () => {
+      const { commit } = progress;
+      if (!isLost && isNews && commit > to.progress.commit)
+        this.ways.push({ from, to, sentMs, atMs: this.nowMs, commit });
+      if (!isLost && isNews) to.advance(progress);
+      to.following.told(ask, isLost ? "silent" : told, this.nowMs);
+      to.look();
+    });
+  }
+
+  /** Returns when the last of the honest readers that have a commit got it, and how many lack it. */
+  spread(commit: number): { readonly lastMs: number; readonly missing: number } {
+    const { honest } = this;
+    const there = honest.filter(({ progress }) => progress.commit >= commit);
+    const times = there.map(({ cameMs }) => cameMs.get(commit) ?? 0);
+    return { lastMs: Math.max(0, ...times), missing: honest.length - there.length };
+  }
+}

@@ -1,1 +1,0 @@
-export { BroadcastReader, type ReaderOptions, type VerifiedMessage } from "./broadcast-reader.ts";

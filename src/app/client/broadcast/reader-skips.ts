@@ -1,0 +1,59 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { CodedError } from "../../../core/base/index.ts";
+import type { AcceptedBatch } from "../../../core/consensus/index.ts";
+import type { SkipLeaf } from "../../../core/mirror/index.ts";
+import type { HeardMessages, Listener } from "../../../core/replica/index.ts";
+import { type EpochTrust, fetchSkips, type ServerPool } from "../trees/index.ts";
+
+/** How often, and at which interval in milliseconds, a reader asks whether the network skipped what failed here. */
+const confirmation = { attempts: 20, intervalMs: 500 } as const;
+
+/** The certified skips that a broadcast reader knows of. They decide which records of clients have indexes. */
+export class ReaderSkips {
+  readonly #pool: ServerPool;
+  readonly #trust: EpochTrust;
+  /** Commit → leaf index → skip. Bound: the skips that a quorum certified; none unless execution has a bug. */
+  readonly #byCommit = new Map<number, Map<number, SkipLeaf>>();
+
+  constructor(pool: ServerPool, trust: EpochTrust) {
+    this.#pool = pool;
+    this.#trust = trust;
+  }
+
+  /** Asks all servers. */
+  async learn(signal: AbortSignal): Promise<void> {
+    await fetchSkips(this.#pool.order, {
+      trust: this.#trust,
+      from: 0,
+      signal,
+      onPage: (page) => {
+        for (const { skip, leafIndex } of page) {
+          const known = this.#byCommit.get(skip.commit.index) ?? new Map<number, SkipLeaf>();
+          this.#byCommit.set(skip.commit.index, known.set(leafIndex, skip));
+        }
+      },
+    });
+    signal.throwIfAborted();
+  }
+
+  /**
+   * Has the listener take a batch. If its execution fails, waits until the certified log shows that the hosts skipped
+   * the same. Throws EXECUTION_FAILED if it does not.
+   */
+  async feed(
+    listener: Listener,
+    batch: AcceptedBatch,
+    signal: AbortSignal,
+  ): Promise<readonly HeardMessages[]> {
+    for (let attempt = 0; ; attempt++) {
+      try {
+        return listener.take(batch, [...(this.#byCommit.get(batch.index)?.values() ?? [])]);
+      } catch (error) {
+        const isUnconfirmed = error instanceof CodedError && error.code === "EXECUTION_FAILED";
+        if (!isUnconfirmed || attempt === confirmation.attempts) throw error;
+      }
+      if (attempt > 0) await sleep(confirmation.intervalMs, undefined, { signal });
+      await this.learn(signal);
+    }
+  }
+}

@@ -1,0 +1,39 @@
+import { randomBytes } from "node:crypto";
+import {
+  type Digest,
+  fail,
+  fromBase64,
+  ok,
+  type PublicKey,
+  type Result,
+  toHex,
+} from "../../../core/base/index.ts";
+import { type RegisterRecord, readingOf } from "../../../core/register/index.ts";
+import { askFields } from "../../shared/http/index.ts";
+import { type EpochTrust, verifyAcrossEpochs } from "../trees/index.ts";
+
+/** The record of a register, found out by any host and proven by the writers' signatures. */
+export interface RelayedRegister {
+  readonly record: RegisterRecord | undefined;
+  readonly by: PublicKey | undefined;
+}
+
+/**
+ * Reads a register through a host that need not be a writer, nor honest. The host collects a quorum's answers to this
+ * client's question, and they are verified here. Faults: MALFORMED_*, OTHER_EPOCH, NO_QUORUM.
+ */
+export async function askRelay(
+  trust: EpochTrust,
+  server: string,
+  { name, signal }: { readonly name: string; readonly signal?: AbortSignal },
+): Promise<Result<RelayedRegister>> {
+  const nonce = toHex(randomBytes(32)) as Digest;
+  const url = `${server}/.smalti/register/${name}?nonce=${nonce}`;
+  const { reading } = await askFields(url, signal === undefined ? {} : { signal });
+  const wire = typeof reading === "string" ? fromBase64(reading) : undefined;
+  if (wire === undefined) return fail("MALFORMED_PROOF", "the answer has no reading");
+  const found = await verifyAcrossEpochs(trust, server, () =>
+    readingOf(trust, { name, nonce }, wire),
+  );
+  return found.ok ? ok({ record: found.value, by: found.value?.at.client }) : found;
+}

@@ -1,0 +1,49 @@
+import { CodedError, type Digest, limits, type PublicKey } from "../../../../core/base/index.ts";
+import {
+  type AuditedMirror,
+  auditedMirrors,
+  readReport,
+} from "../../../../core/durability/index.ts";
+import type { Trust } from "../../../../core/proof/index.ts";
+import { askBytes, askMany, InOrder } from "../../../shared/http/index.ts";
+
+/** Milliseconds to wait for a server's report. */
+const patienceMs = 5000;
+
+/** What the writers found when they audited the mirrors. */
+export interface DurabilityReport {
+  readonly network: Digest;
+  /** Number of writers whose report is available. */
+  readonly reports: number;
+  readonly writers: number;
+  readonly mirrors: readonly AuditedMirror[];
+}
+
+/** Collects the signed report of each writer, from itself or from any server that relays it. */
+export async function askDurability(
+  { network, verifier }: Trust,
+  servers: readonly string[],
+): Promise<DurabilityReport> {
+  const { group, writers } = network;
+  const reportOf = async (key: PublicKey, own: string) => {
+    const { answers } = await askMany({
+      choice: new InOrder([...(servers.includes(own) ? [own] : []), ...servers]),
+      ask: async (server, { signal }) => {
+        const url = `${server}/.smalti/v1/audits/${key}`;
+        const wire = await askBytes(url, limits.auditReportBytesMax, { patienceMs, signal });
+        const report = readReport(wire, { group, verifier });
+        if (report.ok && report.value.by === key) return report.value;
+        throw new CodedError("WRONG_ANSWER", "this is not the report of that writer");
+      },
+    });
+    return [...answers.values()];
+  };
+  const asked = writers.map(({ nodeKey, http }) => reportOf(nodeKey, http.replace(/\/+$/, "")));
+  const reports = (await Promise.all(asked)).flat();
+  return {
+    network: group,
+    reports: reports.length,
+    writers: writers.length,
+    mirrors: auditedMirrors(reports, { network, verifier }),
+  };
+}

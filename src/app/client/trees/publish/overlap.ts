@@ -1,0 +1,117 @@
+import { crc32 } from "node:zlib";
+import { type Digest, fromBase64, limits } from "../../../../core/base/index.ts";
+import { type Ask, askFields, type Fields, isNatural, rowsOf } from "../../../shared/http/index.ts";
+
+/**
+ * Checksums (CRC-32) of the chunks of a blob, as a server claims them. They are a hint where to look for equal bytes,
+ * not a proof: a blob assembled with their help must still match its digest.
+ */
+export interface BlobSums {
+  /** Bytes. */
+  readonly size: number;
+  readonly chunkBytes: number;
+  readonly sums: readonly number[];
+  /** An earlier blob, and what the server found the two to share. */
+  readonly splice?: (Overlap & { readonly digest: string }) | undefined;
+}
+
+/** Number of leading and trailing bytes that two blobs share. */
+export interface Overlap {
+  readonly prefix: number;
+  readonly suffix: number;
+}
+
+/** Reads bytes `start` to `end` (exclusive) of a local blob. They are valid until the next call. */
+export type ReadLocal = (start: number, end: number) => Promise<Uint8Array>;
+
+const chunkBounds = { least: 4096, most: 16 * 1024 * 1024 };
+
+/**
+ * Asks a server for the checksums of a blob. Returns `undefined` if the answer is malformed.
+ *
+ * @throws {ServerError} if it has none: it may not have the blob yet
+ */
+export async function askSums(
+  server: string,
+  digest: Digest,
+  options: Pick<Ask, "patienceMs" | "signal" | "reach"> = {},
+): Promise<BlobSums | undefined> {
+  return sumsOf(await askFields(`${server}/.smalti/v1/blobs/${digest}/sums`, options));
+}
+
+function sumsOf({ size, chunkBytes, sums, splice }: Fields): BlobSums | undefined {
+  if (!isNatural(size) || !isNatural(chunkBytes) || typeof sums !== "string") return undefined;
+  if (chunkBytes < chunkBounds.least || chunkBytes > chunkBounds.most) return undefined;
+  const bytes = fromBase64(sums);
+  if (bytes?.length !== 4 * Math.ceil(size / chunkBytes)) return undefined;
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const list = Array.from({ length: bytes.length / 4 }, (_, i) => view.getUint32(4 * i));
+  return { size, chunkBytes, sums: list, splice: spliceIn(splice) };
+}
+
+function spliceIn(said: unknown): BlobSums["splice"] {
+  const { digest, prefix, suffix } = rowsOf([said], 1)[0] ?? {};
+  const isWhole = typeof digest === "string" && isNatural(prefix) && isNatural(suffix);
+  return isWhole ? { digest, prefix, suffix } : undefined;
+}
+
+/** Most bytes that a stated overlap may leave out. A comparison of chunks misses up to one chunk at each end, too. */
+const unstatedBytesMax = 2 * limits.blobChunkBytes;
+
+/**
+ * Returns what the server says that its blob shares with a local one, if that is nearly all of the shorter one. A server
+ * that states too little could otherwise make hosts fetch much more than has changed, and pass that on.
+ */
+export function statedOverlap(
+  { size, splice }: BlobSums,
+  local: { readonly digest: Digest; readonly size: number },
+): Overlap | undefined {
+  if (splice?.digest !== local.digest) return undefined;
+  const { prefix, suffix } = splice;
+  const rest = Math.min(size, local.size) - prefix - suffix;
+  return rest >= 0 && rest <= unstatedBytesMax ? { prefix, suffix } : undefined;
+}
+
+/** Bytes to read at a time, but at least one chunk. */
+const windowBytes = 4 * 1024 * 1024;
+
+/**
+ * Compares two blobs chunk by chunk from both ends. This finds an append, a truncation or any single change exactly.
+ * Everything between the first and the last change counts as changed.
+ */
+export async function overlapOf(
+  remote: BlobSums,
+  local: { readonly size: number; readonly read: ReadLocal },
+): Promise<Overlap> {
+  const { size, chunkBytes, sums } = remote;
+  const all = Array.from(sums.keys());
+  const isInBoth = (i: number): boolean => (i + 1) * chunkBytes <= Math.min(size, local.size);
+  const prefix = chunkBytes * (await countEqual(remote, local, all.filter(isInBoth)));
+  const shift = local.size - size;
+  const isBehind = (i: number): boolean => i * chunkBytes + Math.min(0, shift) >= prefix;
+  const fromEnd = await countEqual(remote, local, all.filter(isBehind).reverse(), shift);
+  return { prefix, suffix: fromEnd === 0 ? 0 : size - (sums.length - fromEnd) * chunkBytes };
+}
+
+/** Counts the leading items of `chunks` whose bytes the local blob has too, `shift` bytes further on. */
+// biome-ignore lint/complexity/useMaxParams: two blobs, and where in them
+async function countEqual(
+  { size, chunkBytes, sums }: BlobSums,
+  local: { readonly read: ReadLocal },
+  chunks: readonly number[],
+  shift = 0,
+): Promise<number> {
+  const startOf = (i: number): number => i * chunkBytes;
+  const endOf = (i: number): number => Math.min(size, startOf(i + 1));
+  const atOnce = Math.max(1, Math.floor(windowBytes / chunkBytes));
+  for (let done = 0; done < chunks.length; done += atOnce) {
+    const some = chunks.slice(done, done + atOnce);
+    const [first, last] = [Math.min(...some), Math.max(...some)];
+    const bytes = await local.read(startOf(first) + shift, endOf(last) + shift);
+    const isEqual = (i: number): boolean =>
+      crc32(bytes.subarray(startOf(i) - startOf(first), endOf(i) - startOf(first))) === sums[i];
+    const differs = some.findIndex((i) => !isEqual(i));
+    if (differs >= 0) return done + differs;
+  }
+  return chunks.length;
+}

@@ -1,0 +1,110 @@
+import type { Digest } from "../../../../core/base/index.ts";
+import { type Change, type Difference, fingerprint } from "../../../../core/mirror/index.ts";
+
+/** A path is a directory on one side and a file on the other, and deleting is not allowed. */
+class KindChangedError extends Error {
+  override readonly name = "KindChangedError";
+  readonly code = "KIND_CHANGED";
+}
+
+/** The update would delete so much of a tree that an empty or unmounted source is the likelier cause. */
+class TooManyDeletionsError extends Error {
+  override readonly name = "TooManyDeletionsError";
+  readonly code = "TOO_MANY_DELETIONS";
+}
+
+/** Deletions that are always allowed, whatever their share. */
+const deletionsAlwaysMost = 10;
+
+/** The changes that publishing would make. */
+export interface Plan {
+  readonly tree: string;
+  readonly baseHeight: number;
+  readonly added: readonly string[];
+  readonly changed: readonly string[];
+  readonly deleted: readonly string[];
+  /** Number of paths that only the tree has and that stay. */
+  readonly kept: number;
+  /** Number of files in the tree. */
+  readonly before: number;
+  readonly changes: readonly Change[];
+  /** Digest of a file's new content → digest of its old content, so that only the difference need be sent. */
+  readonly bases: ReadonlyMap<Digest, Digest>;
+}
+
+/**
+ * Whether the tree equals the local directory after the plan was published as `height`. This holds if the tree keeps no
+ * other path and nobody published in between.
+ */
+export function isLikeLocal(plan: Plan, height: number | undefined): boolean {
+  return plan.kept === 0 && height === plan.baseHeight + 1;
+}
+
+/**
+ * Plans the changes that turn a tree (`before`) into a local directory (`after`). Without `delete`, paths that only the
+ * tree has stay. Throws KindChangedError if such a path is in the way.
+ */
+export function planPublish(options: {
+  readonly tree: string;
+  readonly baseHeight: number;
+  readonly differences: Iterable<Difference>;
+  readonly delete: boolean;
+  /** Number of files in the local directory. */
+  readonly localFiles?: number;
+}): Plan {
+  const { tree, baseHeight } = options;
+  const added: string[] = [];
+  const changed: string[] = [];
+  const deleted: string[] = [];
+  const changes: Change[] = [];
+  const bases = new Map<Digest, Digest>();
+  const kept = new Set<string>();
+  const listOf = ({ before, after }: Difference): string[] => {
+    if (after === undefined) return deleted;
+    return before === undefined ? added : changed;
+  };
+  for (const difference of options.differences) {
+    const { path, before, after } = difference;
+    if (after === undefined && !options.delete) {
+      kept.add(path);
+      continue;
+    }
+    listOf(difference).push(path);
+    const expect = before === undefined ? "absent" : fingerprint(before);
+    changes.push({ path, leaf: after, expect });
+    if (after?.kind === "file" && before?.kind === "file") bases.set(after.digest, before.digest);
+  }
+  refuseInTheWay(tree, kept, added);
+  const before = (options.localFiles ?? 0) - added.length + deleted.length + kept.size;
+  return { tree, baseHeight, added, changed, deleted, kept: kept.size, before, changes, bases };
+}
+
+function refuseInTheWay(tree: string, kept: ReadonlySet<string>, added: readonly string[]): void {
+  if (kept.size === 0) return;
+  const directories = new Set([...kept].flatMap(directoriesAbove));
+  for (const path of added) {
+    const above = directoriesAbove(path).find((one) => kept.has(one));
+    const what = directories.has(path)
+      ? `${JSON.stringify(path)} is a directory in the tree "${tree}", and a file or a link here`
+      : `${JSON.stringify(above)} is a file or a link in the tree "${tree}", and a directory here`;
+    if (directories.has(path) || above !== undefined)
+      throw new KindChangedError(`${what}; to replace it, publish with --delete`);
+  }
+}
+
+/** Returns the directories above a path, the outermost first. */
+export function directoriesAbove(path: string): string[] {
+  const names = path.split("/");
+  return names.slice(1).map((_, i) => names.slice(0, i + 1).join("/"));
+}
+
+/** Throws {@link TooManyDeletionsError} if more than a few files and more than `share` of all would be deleted. */
+export function refuseMassDeletion(
+  deleted: number,
+  { of, where, share }: { readonly of: number; readonly where: string; readonly share: number },
+): void {
+  if (deleted <= deletionsAlwaysMost || deleted <= share * of) return;
+  throw new TooManyDeletionsError(
+    `${deleted} of ${of} files of ${where} would be deleted, more than ${Math.round(share * 100)} %; nothing was changed. If this is intended: --max-delete ${Math.ceil((100 * deleted) / of)}%`,
+  );
+}

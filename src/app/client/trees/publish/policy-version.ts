@@ -1,0 +1,106 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import * as v from "valibot";
+import { type Digest, isPublicKey, type PublicKey } from "../../../../core/base/index.ts";
+import { lineageOf, type Network } from "../../../../core/committee/index.ts";
+import { type Policy, policyDigest } from "../../../../core/mirror/index.ts";
+import type { Trust, VerifiedHead } from "../../../../core/proof/index.ts";
+import { askFields, ServerError } from "../../../shared/http/index.ts";
+import { askAny } from "../read/any-server.ts";
+import { MirrorClient } from "../read/mirror-client.ts";
+import { NoHonestServerError } from "../read/server-pool.ts";
+
+/** Milliseconds for which no server may show the certified policy: another administrator may be changing it. */
+const patienceMs = 5000;
+const pauseMs = 100;
+
+const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const key = v.custom<PublicKey>(isPublicKey);
+const approval = v.pipe(
+  v.object({ needs: count, of: v.array(key) }),
+  v.check(({ needs, of }) => needs <= of.length),
+);
+const policySchema = v.object({
+  version: count,
+  administrators: v.array(key),
+  publishers: v.array(
+    v.object({
+      key,
+      name: v.string(),
+      trees: v.array(v.string()),
+      perHour: v.optional(count),
+      untilMs: v.optional(count),
+      approval: v.optional(approval),
+    }),
+  ),
+});
+
+/**
+ * Returns the version of the certified policy, or 0, the version of the genesis, if no server proves a state. A single
+ * server could name a future version, keep the change that an administrator signs for it, and submit that change after a
+ * later one has revoked the same rights.
+ */
+export async function policyVersion(trust: Trust, servers: readonly string[]): Promise<number> {
+  return (await certifiedPolicy(trust, servers))?.version ?? 0;
+}
+
+/** Returns the policy that the newest certified state names; `undefined` if no server proves a state. */
+export async function certifiedPolicy(
+  trust: Trust,
+  servers: readonly string[],
+): Promise<Policy | undefined> {
+  const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
+  for (const endMs = performance.now() + patienceMs; ; await sleep(pauseMs)) {
+    const head = await headOf(client);
+    if (head === undefined) return undefined;
+    try {
+      // One that kept the client waiting for the state comes last.
+      const inOrder = client.standings.map(({ url }) => url);
+      return await policyOf(head, trust, inOrder);
+    } catch (error) {
+      if (performance.now() > endMs) throw error;
+    }
+  }
+}
+
+/** Returns the policy that a state names. Rejects if no server has it, as after a later change of the policy. */
+export async function policyOf(
+  { policy: certified }: VerifiedHead,
+  { network }: Trust,
+  servers: readonly string[],
+): Promise<Policy> {
+  const { answer } = await askAny(servers, (server, signal) =>
+    policyAt(server, { certified, network }, signal),
+  );
+  return answer;
+}
+
+/** Returns the newest state, or `undefined` if no server proves one. */
+function headOf(client: MirrorClient): Promise<VerifiedHead | undefined> {
+  return client.newestHead().catch((error: unknown) => {
+    if (error instanceof NoHonestServerError) return undefined;
+    throw error;
+  });
+}
+
+/**
+ * Returns a server's policy. Throws `ServerError` if it is not the certified one. At the beginning of an epoch, a server
+ * may have the next administrators already, while the newest certified state still names those before.
+ */
+async function policyAt(
+  server: string,
+  { certified, network }: { readonly certified: Digest; readonly network: Network },
+  signal: AbortSignal,
+): Promise<Policy> {
+  const json = await askFields(`${server}/.smalti/v1/policy`, { signal });
+  const read = v.safeParse(policySchema, json);
+  if (read.success) {
+    // A certified state is at most one epoch behind, and each attempt hashes the whole policy.
+    const last = lineageOf(network).slice(-2);
+    const known = last.map(({ configuration }) => configuration.administrators);
+    for (const administrators of [read.output.administrators, ...known]) {
+      const policy = { ...read.output, administrators };
+      if (policyDigest(policy) === certified) return policy;
+    }
+  }
+  throw new ServerError(server, 200, "WRONG_PROOF", "its policy is not the certified one");
+}

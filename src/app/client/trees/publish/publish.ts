@@ -1,0 +1,387 @@
+import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { CodedError, type Digest, isDigest, toBase64 } from "../../../../core/base/index.ts";
+import type { Signer } from "../../../../core/crypto/index.ts";
+import {
+  changesDigest,
+  encodeChanges,
+  type SignedUpdate,
+  signPolicy,
+  signUpdate,
+  type UpdateSource,
+} from "../../../../core/mirror/index.ts";
+import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../../../core/proof/index.ts";
+import { askFields, askMany, InOrder, rowsOf, ServerError } from "../../../shared/http/index.ts";
+import { answeringFirst, askAny, refusalOfMost } from "../read/any-server.ts";
+import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
+import { EarlyFetches } from "./early-fetches.ts";
+import { findChanged } from "./find-changed.ts";
+import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
+import { NotWitnessedError, untilWitnessed, type Witnessed } from "./observed.ts";
+import type { Plan } from "./plan.ts";
+import { policyVersion } from "./policy-version.ts";
+import { refuseSecretFiles } from "./private-keys.ts";
+import { type PublishProgress, settleMs, Upload } from "./upload.ts";
+
+/** Another publisher changed the same paths first. Nothing of this update was applied. */
+export class ConflictError extends Error {
+  override readonly name = "ConflictError";
+  readonly code = "CONFLICT";
+  readonly paths: readonly string[];
+  constructor(tree: string, paths: readonly string[]) {
+    const shown = paths.slice(0, 10).map((path) => `\n  ${path}`);
+    const more = paths.length > shown.length ? `\n  … and ${paths.length - shown.length} more` : "";
+    super(
+      `another publisher changed ${paths.length} of these paths in "${tree}" first; nothing was applied:${shown.join("")}${more}\nlook at the newest state (smalti diff, smalti get), then publish again`,
+    );
+    this.paths = paths;
+  }
+}
+
+/** The update was ordered and refused for a reason other than a conflict. */
+export class RefusedError extends Error {
+  override readonly name = "RefusedError";
+  readonly code: string;
+  constructor(outcome: string) {
+    super(`the update was ordered and refused: ${outcome}`);
+    this.code = outcome.toUpperCase().replaceAll("-", "_");
+  }
+}
+
+/** The update is ordered, and takes effect once other publishers have signed it too. */
+export class ApprovalNeededError extends Error {
+  override readonly name = "ApprovalNeededError";
+  readonly code = "APPROVAL_NEEDED";
+  readonly id: Digest;
+  readonly missing: number;
+  constructor(id: Digest, missing: number) {
+    super(
+      `${missing} more publisher${missing === 1 ? "" : "s"} must sign the update within a day: smalti publisher approve ${id.slice(0, 16)}`,
+    );
+    this.id = id;
+    this.missing = missing;
+  }
+}
+
+/** A receipt as JSON, and what it proves. */
+export interface Published {
+  readonly receipt: unknown;
+  readonly verified: VerifiedReceipt;
+  /** The writer that accepted the update. */
+  readonly writer: string;
+  /** Bytes of content sent, also to other writers that failed or were late. */
+  readonly uploadedBytes: number;
+}
+
+type Settled = Omit<Published, "uploadedBytes">;
+
+const waitS = 20;
+/** Milliseconds between two requests, in case a writer ignores `wait`. */
+const settlePauseMs = 100;
+
+/**
+ * A writer is late once the receipt takes `times` as long as it took to hand the update over, and `leastMs` milliseconds
+ * more. It may be keeping the update or its content from the others.
+ */
+const late = { times: 4, leastMs: 3000 };
+
+/**
+ * Publishes changes through the first of `writers` that accepts them. If that writer fails or is late, the same signed
+ * update goes through the next one. Resolves once the change is published and certified, and its receipt is verified.
+ * Throws KEY_UNSAFE, before anything is sent, if a file contains a private key of smalti.
+ */
+export async function publishChanges(options: {
+  readonly trust: Trust;
+  readonly writers: readonly string[];
+  readonly signer: Signer;
+  readonly plan: Pick<Plan, "tree" | "baseHeight" | "changes"> & Partial<Pick<Plan, "bases">>;
+  readonly local: ReadonlyMap<string, LocalLeaf>;
+  /** External archive where enough writers must see the content before the update is published. */
+  readonly source?: UpdateSource;
+  /** Encoded terms, if the update brings sealed content or changes when it opens. */
+  readonly embargo?: Uint8Array;
+  /** Whether to publish private keys that are meant to be public, such as test fixtures. Never the key of `signer`. */
+  readonly allowPrivateKeys?: boolean;
+  /** Milliseconds to go on waiting while too many writers refuse. Default: 30 s. */
+  readonly witnessPatienceMs?: number;
+  readonly onWitnessed?: (rows: readonly Witnessed[]) => void;
+  readonly onProgress?: (progress: PublishProgress) => void;
+  /** Called with a writer whose receipt is late, before another one gets the update too. */
+  readonly onLate?: (writer: string) => void;
+}): Promise<Published> {
+  const { trust, signer, plan, source, embargo } = options;
+  await refuseSecretFiles(plan.changes, options.local, options);
+  const changes = encodeChanges(plan);
+  const record = {
+    group: trust.network.group,
+    publisher: signer.publicKey,
+    tree: plan.tree,
+    changes: { digest: changesDigest(changes), bytes: changes.length },
+    nonce: randomBytes(16).toString("hex"),
+    ...(source === undefined ? {} : { source }),
+    ...(embargo === undefined ? {} : { embargo }),
+  };
+  const update = signUpdate(record, signer);
+  const upload = new Upload({
+    update,
+    changes,
+    files: filesByDigest(options.local),
+    bases: plan.bases ?? new Map(),
+    onProgress: options.onProgress,
+  });
+  const writers = await answeringFirst(options.writers);
+  const { id } = update;
+  const { onLate } = options;
+  const published = await throughAny(trust, { writers, id, onLate }, async (writer, signal) => {
+    const others = writers.filter((other) => other !== writer);
+    const early = new EarlyFetches({ record: update.record, plan, signer, others });
+    await upload.to(writer, { early, signal }).finally(() => early.stop());
+    if (source !== undefined) {
+      const { witnessPatienceMs: patienceMs = 30_000, onWitnessed: onSeen } = options;
+      const about = { id, observers: source.observers, believed: believedOf(trust, writers) };
+      await untilWitnessed({ writers: options.writers, ...about, patienceMs, onSeen });
+    }
+  }).catch(async (error: unknown) => {
+    const changed = plan.changes.flatMap(({ path }) => options.local.get(path) ?? []);
+    throw (await findChanged(changed).catch(() => undefined)) ?? error;
+  });
+  options.onProgress?.({
+    phase: "done",
+    doneBytes: upload.doneBytes,
+    totalBytes: upload.doneBytes,
+    writer: published.writer,
+  });
+  const { outcome, conflicts } = published.verified;
+  if (outcome === "conflict") throw new ConflictError(plan.tree, conflicts);
+  if (outcome !== "published") throw new RefusedError(outcome);
+  return { ...published, uploadedBytes: upload.doneBytes };
+}
+
+/**
+ * Submits an update, with its content, that its publisher signed for another group with the same past. Returns the
+ * outcome in this group: `published`, `conflict`, …
+ */
+export async function resubmit(options: {
+  readonly trust: Trust;
+  readonly writers: readonly string[];
+  readonly update: SignedUpdate;
+  readonly changes: Uint8Array;
+  readonly files: ReadonlyMap<Digest, string>;
+}): Promise<string> {
+  const { trust, update, changes, files } = options;
+  const upload = new Upload({ update, changes, files, bases: new Map(), onProgress: undefined });
+  const writers = await answeringFirst(options.writers);
+  const { verified } = await throughAny(trust, { writers, id: update.id }, (writer, signal) =>
+    upload.to(writer, { signal }),
+  );
+  return verified.outcome;
+}
+
+/**
+ * Hands a record to writers in turn, until it has a receipt. A single refusal may be a lie, so it counts only if more than
+ * f of them agree on it.
+ */
+async function throughAny(
+  trust: Trust,
+  {
+    writers,
+    id,
+    onLate,
+  }: {
+    readonly writers: readonly string[];
+    readonly id: Digest;
+    readonly onLate?: ((writer: string) => void) | undefined;
+  },
+  handOver: (writer: string, signal: AbortSignal) => Promise<void>,
+): Promise<Settled> {
+  let handed = 0;
+  const asked = await askMany<string, Settled>({
+    choice: new InOrder(writers),
+    ask: async (writer, { signal, inTrouble }) => {
+      const startedMs = performance.now();
+      await handOver(writer, signal);
+      const lateMs = late.leastMs + late.times * (performance.now() - startedMs);
+      // One of f + 1 is honest, so a further one would not help.
+      const isLast = ++handed > trust.network.faults.f || writer === writers.at(-1);
+      const tryNext = (): void => {
+        onLate?.(writer);
+        inTrouble("its receipt is late");
+      };
+      const timer = isLast ? undefined : setTimeout(tryNext, lateMs);
+      return settle(trust, { writer, all: writers, signal }, id).finally(() => clearTimeout(timer));
+    },
+    // The update is ordered already. Another writer could do no more.
+    isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
+  });
+  for (const answer of asked.answers.values()) return answer;
+  const errors = [...asked.errors].map(([writer, error]) =>
+    error instanceof ServerError
+      ? error
+      : new CodedError("NO_SERVER", `${writer}: ${causeOf(error)}`),
+  );
+  const ofWriters = errors.filter((error) => !isReader(error));
+  const refusal = refusalOfMost(ofWriters, believedOf(trust, writers));
+  if (refusal) throw refusal;
+  const told = errors.map(({ message }) => `\n  ${message}`);
+  throw new CodedError("NO_QUORUM", `no writer accepted it${told.join("")}`);
+}
+
+function isReader(error: unknown): boolean {
+  return error instanceof ServerError && error.code === "NOT_A_WRITER";
+}
+
+function causeOf(error: unknown): string {
+  const { cause } = error as { cause?: { code?: string } };
+  return cause?.code ?? String(error);
+}
+
+/** Returns how many writers must say the same, so that one of them is honest; all of them if fewer are named. */
+function believedOf({ network }: Trust, writers: readonly string[]): number {
+  return Math.min(network.faults.f + 1, writers.length);
+}
+
+/**
+ * Waits until the outcome of an update is certified, and verifies the receipt. Asks the writer that accepted the update
+ * first, then the others in turn: any of them can supply the receipt, and one that always answers "pending" must not
+ * block. Throws {@link ApprovalNeededError} once more than f writers say that signatures are missing.
+ */
+async function settle(
+  trust: Trust,
+  {
+    writer,
+    all,
+    signal,
+  }: { readonly writer: string; readonly all: readonly string[]; readonly signal: AbortSignal },
+  id: Digest,
+): Promise<Settled> {
+  const startedMs = performance.now();
+  const asked = [writer, ...all.filter((other) => other !== writer)];
+  const unapproved = new Map<string, number>();
+  for (let i = 0; performance.now() < startedMs + settleMs; i++) {
+    const server = asked[i % asked.length] ?? writer;
+    try {
+      const settled = await receiptFrom(trust, server, { id, signal });
+      if (typeof settled !== "number") return { ...settled, writer };
+      unapproved.set(server, settled);
+    } catch (error) {
+      // Errors of other servers say nothing about the writer that accepted the update.
+      if (server === writer) throw error;
+    }
+    const missing = agreedIn([...unapproved.values()], believedOf(trust, all));
+    if (missing > 0) throw new ApprovalNeededError(id, missing);
+    await sleep(settlePauseMs, undefined, { signal });
+  }
+  throw new CodedError(
+    "NO_QUORUM",
+    `${writer}: ${id} was not ordered within ${settleMs / 1000} s, although it may be later; see smalti status, and run the same command again`,
+  );
+}
+
+/** Returns the number above 0 that is said at least `times` times, or 0 if there is none. */
+function agreedIn(said: readonly number[], times: number): number {
+  const isAgreed = (one: number): boolean => said.filter((other) => other === one).length >= times;
+  return said.find((one) => one > 0 && isAgreed(one)) ?? 0;
+}
+
+/** Returns the verified receipt. While the server has none, returns the number of signatures that it says are missing. */
+async function receiptFrom(
+  trust: Trust,
+  server: string,
+  { id, signal }: { readonly id: Digest; readonly signal: AbortSignal },
+): Promise<Pick<Published, "receipt" | "verified"> | number> {
+  const { state, receipt, missingApprovals } = await askFields(
+    `${server}/.smalti/v1/updates/${id}?wait=${waitS}`,
+    { patienceMs: (waitS + 10) * 1000, signal },
+  );
+  if (state !== "settled")
+    return state === "pending" && typeof missingApprovals === "number" ? missingApprovals : 0;
+  const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
+  if (!verified.ok)
+    throw new ServerError(
+      server,
+      200,
+      verified.error.code,
+      `the receipt does not verify: ${verified.error.detail}`,
+    );
+  if (verified.value.id !== id)
+    throw new ServerError(server, 200, "WRONG_PROOF", "the receipt is of another update");
+  return { receipt: withHops(receipt, trust), verified: verified.value };
+}
+
+/** Returns the verified receipt of an update. Any server can supply it. Throws NO_SERVER if none has one. */
+export async function receiptOf(
+  trust: Trust,
+  servers: readonly string[],
+  id: Digest,
+): Promise<VerifiedReceipt> {
+  const { answer } = await askAny(servers, async (server, signal) => {
+    const settled = await receiptFrom(trust, server, { id, signal });
+    if (typeof settled !== "number") return settled.verified;
+    throw new ServerError(server, 404, "NOT_FOUND", "it has no receipt for this update");
+  });
+  return answer;
+}
+
+/**
+ * Returns the receipt of the newest update of a tree, and what it proves. Any server can supply it. Throws NO_SERVER if
+ * none has one.
+ */
+export async function newestReceipt(
+  trust: Trust,
+  servers: readonly string[],
+  tree: string,
+): Promise<Pick<Published, "receipt" | "verified">> {
+  const { answer } = await askAny(servers, async (server, signal) => {
+    const url = `${server}/.smalti/v1/heights?limit=1&tree=${encodeURIComponent(tree)}`;
+    const [newest] = rowsOf((await askFields(url, { signal }))["heights"], 1);
+    const id = newest?.["update"];
+    const settled = isDigest(id) ? await receiptFrom(trust, server, { id, signal }) : 0;
+    if (typeof settled === "number" || settled.verified.tree !== tree)
+      throw new ServerError(url, 404, "NOT_FOUND", `it has no receipt for ${tree}`);
+    return settled;
+  });
+  return answer;
+}
+
+/** Adds the hops to the receipt's epoch, so that it can be checked offline with the genesis alone. */
+function withHops(receipt: unknown, { hops = [] }: Trust): unknown {
+  if (hops.length === 0) return receipt;
+  return { ...(receipt as object), epochs: hops.map(toBase64) };
+}
+
+/** Grants trees to a publisher. An empty list revokes all its rights. */
+export async function changePublisher(options: {
+  readonly trust: Trust;
+  readonly writers: readonly string[];
+  readonly signer: Signer;
+  readonly publisher: SignedUpdate["record"]["publisher"];
+  readonly name: string;
+  readonly trees: readonly string[];
+  /** Updates accepted from the publisher an hour; `undefined` means the default limit. */
+  readonly perHour?: number | undefined;
+}): Promise<Published> {
+  const { trust, signer, publisher, name, trees, perHour } = options;
+  const writers = await answeringFirst(options.writers);
+  const record = {
+    group: trust.network.group,
+    administrator: signer.publicKey,
+    version: await policyVersion(trust, writers),
+    publisher,
+    name,
+    trees,
+    perHour,
+  };
+  const change = signPolicy(record, signer);
+  const published = await throughAny(trust, { writers, id: change.id }, async (writer, signal) => {
+    const headers = { "content-type": "application/octet-stream" };
+    await askFields(`${writer}/.smalti/v1/policy`, {
+      method: "POST",
+      body: change.wire,
+      headers,
+      signal,
+    });
+  });
+  if (published.verified.outcome !== "published")
+    throw new RefusedError(published.verified.outcome);
+  return { ...published, uploadedBytes: 0 };
+}

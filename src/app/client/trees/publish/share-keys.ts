@@ -1,0 +1,108 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import {
+  CodedError,
+  fromBase64,
+  hasRule,
+  limits,
+  type PublicKey,
+} from "../../../../core/base/index.ts";
+import {
+  isRegistryComplete,
+  readShareKeys,
+  recipientsIn,
+  type ShareKeys,
+} from "../../../../core/mirror/index.ts";
+import type { Trust } from "../../../../core/proof/index.ts";
+import { askFields, isNatural, ServerError } from "../../../shared/http/index.ts";
+import { mostOf } from "../read/any-server.ts";
+import { EpochTrust } from "../trust/epoch-trust.ts";
+
+/** Time to wait for the announcements of all writers and of a quorum, and between two requests; milliseconds. */
+const [completeMs, quorumMs, pollMs] = [2000, 30_000, 250];
+
+type Purpose = Parameters<typeof recipientsIn>[1];
+
+/**
+ * Returns the keys to which a client encrypts the writers' shares; `undefined` in protocol version 1, which uses the block
+ * keys. Each key is signed by its writer. Writers announce them at the start of an epoch, so this may wait briefly.
+ * Throws NO_QUORUM.
+ */
+export async function shareRecipients(
+  trust: Trust,
+  servers: readonly string[],
+  purpose: Purpose,
+): Promise<readonly PublicKey[] | undefined> {
+  const startedMs = performance.now();
+  for (;;) {
+    const registry = await fetchRegistry(trust, servers);
+    if (registry === undefined) return undefined;
+    const recipients = recipientsIn(registry, purpose);
+    const waitedMs = performance.now() - startedMs;
+    if (recipients && (isRegistryComplete(registry) || waitedMs >= completeMs)) return recipients;
+    if (waitedMs >= quorumMs)
+      throw new CodedError(
+        "NO_QUORUM",
+        `fewer than a quorum of the writers of epoch ${trust.network.epoch} have announced the keys for their shares; see which are down with smalti status, and try again`,
+      );
+    await sleep(pollMs);
+    // The epoch may have ended, and with it the keys.
+    if (trust instanceof EpochTrust)
+      await mostOf(servers, (server, signal) => trust.advance(server, { signal }));
+  }
+}
+
+/** Returns the announcements that the order has; `undefined` in protocol version 1. */
+async function fetchRegistry(
+  trust: Trust,
+  servers: readonly string[],
+): Promise<Parameters<typeof recipientsIn>[0] | undefined> {
+  const { configuration, faults, genesis } = trust.network;
+  const responses = await mostOf(servers, (server, signal) => registryAt(server, trust, signal));
+  // One of so many servers is honest. The others cannot make the client use keys that execution would refuse.
+  const enough = Math.max(1, Math.min(faults.f + 1, responses.length));
+  const upgraded = responses.filter((one) => hasRule("shareKeys", one)).length;
+  const isUpgraded =
+    hasRule("shareKeys", { protocol: genesis.protocol ?? 1 }) || upgraded >= enough;
+  return isUpgraded ? { configuration, shareKeys: agreedKeys(responses, enough) } : undefined;
+}
+
+interface Response {
+  readonly protocol: number;
+  readonly keys: readonly ShareKeys[];
+}
+
+async function registryAt(
+  server: string,
+  { network, verifier }: Trust,
+  signal: AbortSignal,
+): Promise<Response> {
+  try {
+    const { protocol, keys } = await askFields(`${server}/.smalti/v1/share-keys`, { signal });
+    const listed: readonly unknown[] = Array.isArray(keys)
+      ? keys.slice(0, limits.committeeWritersMax)
+      : [];
+    const verified = listed.flatMap((text) => {
+      const wire = typeof text === "string" ? fromBase64(text) : undefined;
+      const read = wire && readShareKeys(wire, { group: network.group, verifier });
+      return read?.ok === true ? [read.value] : [];
+    });
+    return { protocol: isNatural(protocol) ? protocol : 1, keys: verified };
+  } catch (error) {
+    // Released hosts lack the route.
+    if (error instanceof ServerError && error.status === 404) return { protocol: 1, keys: [] };
+    throw error;
+  }
+}
+
+/** The announcements that enough servers list. A faulty writer may sign several, but only one is ordered. */
+function agreedKeys(
+  responses: readonly Response[],
+  enough: number,
+): ReadonlyMap<PublicKey, ShareKeys> {
+  const nameOf = ({ blockKey, dkg, embargo }: ShareKeys): string => blockKey + dkg + embargo;
+  const listed = responses.map(({ keys }) => new Set(keys.map(nameOf)));
+  const isAgreed = (one: ShareKeys): boolean =>
+    listed.filter((names) => names.has(nameOf(one))).length >= enough;
+  const agreed = responses.flatMap(({ keys }) => keys).filter(isAgreed);
+  return new Map(agreed.map((one) => [one.blockKey, one]));
+}

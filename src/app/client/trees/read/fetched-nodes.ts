@@ -1,0 +1,123 @@
+import type { Digest } from "../../../../core/base/index.ts";
+import {
+  type DirectoryNode,
+  DirectoryStore,
+  MissingNodeError,
+  readNode,
+} from "../../../../core/mirror/index.ts";
+import { fetchBulk } from "./fetch-bulk.ts";
+import type { ServerPool } from "./server-pool.ts";
+
+/** Parsed directory nodes to keep in memory; each takes a few kilobytes. */
+const readMax = 4096;
+
+/** Directory nodes fetched from untrusted servers. Each node is checked against its digest. */
+export class FetchedNodes {
+  readonly #pool: ServerPool;
+  /**
+   * Bound: nodes fetched by one client; `smalti light` calls `trim` (50 000) before each request, and a program that
+   * keeps a client must call it too.
+   */
+  readonly #nodes = new Map<Digest, Uint8Array>();
+  /** Some of the nodes, parsed. Bound: `readMax` (4096) nodes; cleared when full. */
+  readonly #read = new Map<Digest, DirectoryNode>();
+
+  constructor(pool: ServerPool) {
+    this.#pool = pool;
+  }
+
+  keep(digest: Digest, node: Uint8Array): void {
+    this.#nodes.set(digest, node);
+  }
+
+  /** Clears the fetched nodes if there are more than `nodesMax`. */
+  trim(nodesMax: number): void {
+    if (this.#nodes.size > nodesMax) this.#nodes.clear();
+  }
+
+  /** The nodes fetched so far. A lookup throws {@link MissingNodeError} if it needs another one. */
+  get store(): DirectoryStore {
+    return new DirectoryStore(
+      (root) => this.#node(root),
+      () => undefined,
+    );
+  }
+
+  /** Returns a parsed node. Recently parsed ones stay in memory: most lookups pass the nodes near the root. */
+  #node(root: Digest): DirectoryNode | undefined {
+    const known = this.#read.get(root);
+    if (known !== undefined) return known;
+    const bytes = this.#nodes.get(root);
+    const node = bytes === undefined ? undefined : readNode(bytes);
+    if (node?.ok !== true) return undefined;
+    if (this.#read.size >= readMax) this.#read.clear();
+    this.#read.set(root, node.value);
+    return node.value;
+  }
+
+  /** Runs a lookup, and fetches the nodes that it lacks. */
+  async lookUp<T>(work: (store: DirectoryStore) => T): Promise<T> {
+    for (;;) {
+      try {
+        return work(this.store);
+      } catch (error) {
+        if (!(error instanceof MissingNodeError)) throw error;
+        await this.#fetch([error.root]);
+      }
+    }
+  }
+
+  /**
+   * Fetches the nodes of a directory level by level, in batches. `deep` includes subdirectories, except those that
+   * `isWhole` reports as complete.
+   */
+  async load(
+    root: Digest | undefined,
+    deep: boolean,
+    isWhole: (digest: Digest) => boolean = () => false,
+  ): Promise<void> {
+    let level = new Set<Digest>(root === undefined || isWhole(root) ? [] : [root]);
+    while (level.size > 0) {
+      await this.#fetchMissing(level);
+      // Equal directories share a digest: fetch and descend once.
+      const next = new Set<Digest>();
+      for (const digest of level)
+        for (const child of childrenOf(this.#node(digest), deep))
+          if (!isWhole(child)) next.add(child);
+      level = next;
+    }
+  }
+
+  /** Fetches the nodes that are not stored yet, at most the first `nodesMax`. Returns how many. */
+  async #fetchMissing(
+    nodes: Iterable<Digest>,
+    nodesMax = Number.POSITIVE_INFINITY,
+  ): Promise<number> {
+    const missing = [...new Set(nodes)].filter((digest) => !this.#nodes.has(digest));
+    const wanted = missing.slice(0, nodesMax);
+    await this.#fetch(wanted);
+    return wanted.length;
+  }
+
+  async #fetch(digests: Iterable<Digest>): Promise<void> {
+    for await (const { digest, bytes } of fetchBulk(this.#pool, "nodes", digests))
+      this.#nodes.set(digest, bytes);
+  }
+
+  /** Fetches the directories below `root` level by level, at most `nodesMax` nodes. */
+  async prefetch(root: Digest, nodesMax: number): Promise<void> {
+    let level = new Set([root]);
+    for (let left = nodesMax; level.size > 0 && left > 0; ) {
+      left -= await this.#fetchMissing(level, left);
+      level = new Set([...level].flatMap((digest) => childrenOf(this.#node(digest), true)));
+    }
+  }
+}
+
+function childrenOf(node: DirectoryNode | undefined, deep: boolean): Digest[] {
+  if (node === undefined) return [];
+  if (node.kind === "inner") return node.children.flatMap((child) => child?.root ?? []);
+  return deep
+    ? node.entries.flatMap(({ entry }) => (entry.kind === "directory" ? [entry.root] : []))
+    : [];
+}

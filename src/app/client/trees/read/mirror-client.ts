@@ -1,0 +1,393 @@
+import { CodedError, type Digest, limits, type Result } from "../../../../core/base/index.ts";
+import {
+  type Difference,
+  type DirectoryStore,
+  differences,
+  type Entry,
+  type Leaf,
+  leavesOf,
+  lookup,
+  nodeDigest,
+  parsePath,
+} from "../../../../core/mirror/index.ts";
+import {
+  checkConsistency,
+  checkPathProof,
+  entryIn,
+  proofText,
+  readConsistency,
+  readPathProof,
+  type Trust,
+  type VerifiedHead,
+  verifyHead,
+  writeConsistency,
+  writePathProof,
+} from "../../../../core/proof/index.ts";
+import {
+  askBytes,
+  askFields,
+  askMany,
+  InOrder,
+  isNatural,
+  ServerError,
+} from "../../../shared/http/index.ts";
+import { additionsOf, rootOfLeaves } from "../publish/local-root.ts";
+import { EpochTrust, verifyAcrossEpochs } from "../trust/epoch-trust.ts";
+import { checkAge } from "../trust/head-age.ts";
+import {
+  compareWithMark,
+  isNewer,
+  type MarkStore,
+  Marks,
+  markOf,
+  pastEpochError,
+  whenCaughtUp,
+} from "../trust/high-water.ts";
+import { convictedAmong } from "../trust/proven-lie.ts";
+import { consistencyFromTiles } from "../trust/tiles.ts";
+import type { WritersClock } from "../trust/writers-clock.ts";
+import { ContentClient } from "./content-client.ts";
+import { FetchedNodes } from "./fetched-nodes.ts";
+import { type PoolOptions, quorumOf, smallHedgeMs, wrong } from "./server-pool.ts";
+
+/** The requested tree or path provably does not exist. */
+export class AbsentError extends Error {
+  override readonly name = "AbsentError";
+  readonly code = "NOT_FOUND";
+}
+
+/**
+ * Milliseconds to wait for further heads after the first one (`first`) and after those of a quorum (`enough`): a
+ * multiple of the time that the first head took, within bounds.
+ */
+const grace = {
+  first: { least: 300, most: 1500, times: 4 },
+  enough: { least: 50, most: 500, times: 2 },
+};
+
+function graceFor(firstMs: number, { least, most, times }: (typeof grace)["first"]): number {
+  return Math.min(most, Math.max(least, times * firstMs));
+}
+
+const dayS = 86_400;
+
+interface SmallAsk {
+  readonly patienceMs: number;
+  readonly signal: AbortSignal;
+}
+
+type Clock = Pick<WritersClock, "nowMs">;
+
+/** A head, verified and as the server sent it. */
+interface Shown {
+  readonly verified: VerifiedHead;
+  readonly json: unknown;
+}
+
+/** Reads trees from untrusted servers. Everything it returns was verified against the genesis. */
+export class MirrorClient extends ContentClient {
+  readonly #trust: EpochTrust;
+  readonly #marks: MarkStore | undefined;
+  readonly #maxAgeS: number;
+  readonly #clock: Clock | undefined;
+  /** Newest lease seen before, POSIX seconds. */
+  #seenS = 0;
+  readonly #nodes: FetchedNodes;
+  /** Resolves once the heads so far are compared and stored. */
+  #admitted: Promise<void> = Promise.resolve();
+
+  constructor(
+    options: PoolOptions & {
+      readonly trust: Trust;
+      /**
+       * Where the client remembers the newest head that it has seen, to detect a rollback to an older certified state.
+       * Default: in memory. A `MarkFile` persists it. `none` disables the check.
+       */
+      readonly marks?: MarkStore | "none";
+      /** Maximum age in seconds of the lease of the newest head. Default: one day. `Infinity` accepts any age. */
+      readonly maxAgeS?: number;
+      /** Tells the time, for `maxAgeS`. Default: the clock of this machine. See `WritersClock`. */
+      readonly clock?: Clock | undefined;
+    },
+  ) {
+    super(options);
+    this.#nodes = new FetchedNodes(this.pool);
+    const { trust } = options;
+    this.#trust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
+    const { marks = new Marks() } = options;
+    this.#marks = marks === "none" ? undefined : marks;
+    this.#maxAgeS = options.maxAgeS ?? dayS;
+    this.#clock = options.clock;
+  }
+
+  /** Asks a question with a small answer. A server that hangs does not delay the result. */
+  #small<T>(
+    what: string,
+    attempt: (server: string, options: SmallAsk) => Promise<Result<T>>,
+  ): Promise<T> {
+    const { patienceMs } = this.pool;
+    return this.pool.first(what, (server, signal) => attempt(server, { patienceMs, signal }), {
+      hedgeMs: smallHedgeMs,
+    });
+  }
+
+  /** Returns the newest state of the first server that answers, or the state at `height`. */
+  head(height?: number): Promise<VerifiedHead> {
+    const query = height === undefined ? "" : `?height=${height}`;
+    const what = height === undefined ? "the newest state" : `the state at height ${height}`;
+    return this.#small(what, async (server, options) => {
+      const json = await askFields(`${server}/.smalti/head${query}`, options);
+      return verifyAcrossEpochs(this.#trust, server, () => verifyHead(this.#trust, json, height));
+    });
+  }
+
+  /**
+   * Returns the newest state that any server proves, so one stale server cannot hold a client back. It is never older
+   * than a state seen before, nor than `maxAgeS`. Throws StaleError, ForkError, {@link NoHonestServerError}.
+   */
+  newestHead(): Promise<VerifiedHead> {
+    return whenCaughtUp(() => this.#newestOnce());
+  }
+
+  async #newestOnce(): Promise<VerifiedHead> {
+    const isAgeless = this.#maxAgeS === Number.POSITIVE_INFINITY;
+    const now = isAgeless ? undefined : this.#clock?.nowMs();
+    const newest = (await this.#newestShown()) ?? (await this.head());
+    // A state from before the current epoch cannot be the newest.
+    const { network } = this.#trust;
+    const isOver = newest.logSize < (network.parent?.at.size ?? 0);
+    if (isOver) throw pastEpochError(newest.height, network.epoch);
+    await this.#admit(newest);
+    checkAge(newest, { maxAgeS: this.#maxAgeS, seenS: this.#seenS, nowMs: await now });
+    return newest;
+  }
+
+  async #newestShown(): Promise<VerifiedHead | undefined> {
+    let newest: VerifiedHead | undefined;
+    const heads = new Map<string, unknown>();
+    for (const [server, { verified, json }] of await this.#headsInTime()) {
+      heads.set(server, json);
+      if (newest === undefined || isNewer(verified, newest)) newest = verified;
+    }
+    for (const [server, detail] of await convictedAmong(this.#trust, heads))
+      this.pool.lie(server, "CONVICTED", detail);
+    return newest;
+  }
+
+  /** Collects the heads of all servers that answer before the grace time after the first answer ends. */
+  async #headsInTime(): Promise<ReadonlyMap<string, Shown>> {
+    const { servers, pool } = this;
+    const startedMs = performance.now();
+    let firstMs: number | undefined;
+    const { answers, silent } = await askMany<string, Shown>({
+      choice: new InOrder(servers, { atOnce: servers.length }),
+      ask: (server, { signal }) =>
+        this.#headOf(server, signal).catch((error: unknown) => {
+          if (!signal.aborted) pool.rememberFailure(server, error);
+          throw error;
+        }),
+      graceMs: ({ size }) => {
+        firstMs ??= performance.now() - startedMs;
+        return graceFor(firstMs, size < quorumOf(servers.length) ? grace.first : grace.enough);
+      },
+    });
+    for (const server of silent) pool.rememberLate(server);
+    return answers;
+  }
+
+  /**
+   * Checks a head against the newest one seen before, and stores it before it is used. One after the other: a concurrent
+   * call with an older head must not replace a newer mark.
+   */
+  #admit(head: VerifiedHead): Promise<void> {
+    const admitted = this.#admitted.then(() => this.#compare(head));
+    this.#admitted = admitted.catch(() => undefined);
+    return admitted;
+  }
+
+  async #compare(head: VerifiedHead): Promise<void> {
+    if (this.#marks === undefined) return;
+    const mark = await this.#marks.read();
+    this.#seenS = Math.max(this.#seenS, mark?.leaseS ?? 0);
+    if (mark !== undefined)
+      await this.#small<void>("a proof that the log only grew", (server, options) =>
+        compareWithMark(this.#trust, { mark, head }, (from, to) =>
+          consistencyFromTiles(server, { from, to }, options),
+        ),
+      );
+    if (mark === undefined || isNewer(head, mark)) await this.#marks.write(markOf(head));
+  }
+
+  async #headOf(server: string, signal: AbortSignal): Promise<Shown> {
+    const patienceMs = this.pool.patienceMs / 3;
+    const json = await askFields(`${server}/.smalti/head`, { patienceMs, signal });
+    const verified = await verifyAcrossEpochs(this.#trust, server, () =>
+      verifyHead(this.#trust, json),
+    );
+    if (verified.ok) return { verified: verified.value, json };
+    const { code, detail } = verified.error;
+    this.pool.lie(server, code, detail);
+    throw new CodedError(code, detail);
+  }
+
+  /**
+   * Returns the last height at or before a time (POSIX milliseconds), or 0. `known` is the newest state that the caller
+   * knows; default: {@link newestHead}. Verifies the height and the next one.
+   */
+  async heightAt(tsMs: number, known?: VerifiedHead): Promise<number> {
+    const newest = known ?? (await this.newestHead());
+    if (newest.tsMs <= tsMs) return newest.height;
+    return this.#small<number>("the height at a time", async (server, options) => {
+      const url = `${server}/.smalti/v1/height-at?ms=${Math.floor(tsMs)}`;
+      const { height } = await askFields(url, options);
+      if (!isNatural(height)) return wrong("returned no height");
+      if (height >= newest.height || (height > 0 && (await this.head(height)).tsMs > tsMs))
+        return wrong("returned a later height");
+      if ((await this.head(height + 1)).tsMs > tsMs) return { ok: true, value: height };
+      // An honest server that lags behind gives its own newest height.
+      throw new ServerError(url, 404, "NOT_FOUND", "the server does not know the height yet");
+    });
+  }
+
+  // ── proofs ──
+
+  /** Returns a verified proof of the entry at `TREE/path` at a height. */
+  proof(path: string, height: number): Promise<string> {
+    const url = `/.smalti/proof/${height}/${path.split("/").map(encodeURIComponent).join("/")}`;
+    return this.#small(`a proof of ${path}`, async (server, options) => {
+      const written = proofText(await askBytes(`${server}${url}`, limits.proofBytesMax, options));
+      if (!written.ok) return written;
+      const check = () => checkPathProof(this.#trust, written.value);
+      const proven = await verifyAcrossEpochs(this.#trust, server, check);
+      if (!proven.ok) return proven;
+      if (proven.value.path !== path || proven.value.height !== height)
+        return wrong(`sent a proof of ${proven.value.path} at height ${proven.value.height}`);
+      return this.#withHops(readPathProof(written.value), writePathProof);
+    });
+  }
+
+  /** Returns a verified proof that one log is a prefix of another. Sizes in leaves; `to` defaults to the newest. */
+  consistency(from: number, to?: number): Promise<string> {
+    const query = to === undefined ? "" : `?to=${to}`;
+    return this.#small(`a proof from ${from} leaves on`, async (server, options) => {
+      const url = `${server}/.smalti/consistency/${from}${query}`;
+      const written = proofText(await askBytes(url, limits.proofBytesMax, options));
+      if (!written.ok) return written;
+      const check = () => checkConsistency(this.#trust, written.value);
+      const checked = await verifyAcrossEpochs(this.#trust, server, check);
+      if (!checked.ok) return checked;
+      return this.#withHops(readConsistency(written.value), writeConsistency);
+    });
+  }
+
+  /** Adds the hops to the current epoch, so that the proof can be checked offline with the genesis alone. */
+  #withHops<T>(read: Result<T>, write: (proof: T) => string): Result<string> {
+    const { hops } = this.#trust;
+    return read.ok ? { ok: true, value: write({ ...read.value, hops }) } : read;
+  }
+
+  // ── trees ──
+
+  /** Returns the entry at `path` of a tree. The empty path is the root directory. Throws {@link AbsentError}. */
+  async entry(head: VerifiedHead, tree: string, path: string): Promise<Entry> {
+    const trimmed = path.replace(/\/$/, "");
+    const names = trimmed === "" ? { ok: true as const, value: [] } : parsePath(trimmed);
+    if (!names.ok) throw new AbsentError(`${path} is not a valid path: ${names.error.detail}`);
+    const list = names.value;
+    const entry = await this.#nodes.lookUp((store) => lookup(store, head.trees, [tree, ...list]));
+    if (entry === undefined)
+      throw new AbsentError(`${tree}/${path} is not in height ${head.height}`);
+    return entry;
+  }
+
+  /** Returns the entries of a directory. */
+  async list(root: Digest | undefined): Promise<ReturnType<DirectoryStore["list"]>> {
+    await this.#nodes.load(root, false);
+    return this.#nodes.lookUp((store) => store.list(root));
+  }
+
+  /** Returns all leaves of a tree by path; none if the tree is absent. */
+  async leaves(head: VerifiedHead, tree: string): Promise<ReadonlyMap<string, Leaf>> {
+    const entry = await this.#nodes.lookUp((store) => lookup(store, head.trees, [tree]));
+    if (entry?.kind !== "directory") return new Map();
+    return this.leavesBelow(entry.root);
+  }
+
+  /** Returns all leaves below a directory by path, including subdirectories. */
+  async leavesBelow(root: Digest): Promise<ReadonlyMap<string, Leaf>> {
+    await this.#nodes.load(root, true);
+    const leaves = new Map<string, Leaf>();
+    for (const { path, leaf } of leavesOf(this.#nodes.store, root)) leaves.set(path, leaf);
+    return leaves;
+  }
+
+  /** Returns the root directory of a tree, `undefined` if the tree is absent. */
+  async rootOf(head: VerifiedHead | undefined, tree: string): Promise<Digest | undefined> {
+    const entry = head && (await this.#nodes.lookUp((store) => lookup(store, head.trees, [tree])));
+    return entry?.kind === "directory" ? entry.root : undefined;
+  }
+
+  /**
+   * Returns the differences between a tree (`before`, may be absent) and local leaves (`after`), in path order. Fetches
+   * only those directories of the tree that have no identical local one.
+   */
+  async differences(
+    head: VerifiedHead | undefined,
+    tree: string,
+    local: ReadonlyMap<string, { readonly leaf: Leaf }>,
+  ): Promise<readonly Difference[]> {
+    const before = await this.rootOf(head, tree);
+    if (before === undefined) return additionsOf(local);
+    const own = new Map<Digest, Uint8Array>();
+    const after = rootOfLeaves(local, own);
+    for (const [digest, node] of own) this.#nodes.keep(digest, node);
+    await this.#nodes.load(before, true, (digest) => own.has(digest));
+    return [...differences(this.#nodes.store, { before, after })];
+  }
+
+  /** The directories fetched so far. A lookup throws MissingNodeError if it needs more. */
+  get directories(): DirectoryStore {
+    return this.#nodes.store;
+  }
+
+  /**
+   * Fetches the directory nodes on the way to `TREE/path` of a verified state, in one request. The nodes need no other
+   * proof: their digests link them to the root of the state.
+   */
+  async fetchPathNodes(
+    path: string,
+    { height, trees }: Pick<VerifiedHead, "height" | "trees">,
+  ): Promise<void> {
+    const url = `/.smalti/proof/${height}/${path.split("/").map(encodeURIComponent).join("/")}`;
+    await this.#small<undefined>(`the way to ${path}`, async (server, options) => {
+      const bytes = await askBytes(`${server}${url}`, limits.proofBytesMax, options);
+      const written = proofText(bytes);
+      const read = written.ok ? readPathProof(written.value) : written;
+      if (!read.ok) return read;
+      const entry = entryIn(read.value.nodes, trees, { path: path.split("/") });
+      if (!entry.ok) return entry;
+      for (const node of read.value.nodes) this.#nodes.keep(nodeDigest(node), node);
+      return { ok: true, value: undefined };
+    });
+  }
+
+  /** @deprecated Use {@link fetchPathNodes}. */
+  bringWay(path: string, head: Pick<VerifiedHead, "height" | "trees">): Promise<void> {
+    return this.fetchPathNodes(path, head);
+  }
+
+  /** Fetches the directories below one level by level, at most `nodesMax` nodes. */
+  prefetch(root: Digest, nodesMax: number): Promise<void> {
+    return this.#nodes.prefetch(root, nodesMax);
+  }
+
+  /** Fetches all nodes of one directory, without its subdirectories. */
+  bringDirectory(root: Digest): Promise<void> {
+    return this.#nodes.load(root, false);
+  }
+
+  /** Clears the fetched directory nodes if there are more than `nodesMax`. */
+  trim(nodesMax: number): void {
+    this.#nodes.trim(nodesMax);
+  }
+}

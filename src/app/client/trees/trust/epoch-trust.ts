@@ -1,0 +1,116 @@
+import { mkdir, readFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
+import { bytes, encode, list, read } from "../../../../core/codec/index.ts";
+import type { Network } from "../../../../core/committee/index.ts";
+import type { Verifier } from "../../../../core/crypto/index.ts";
+import { type Trust, walkHops } from "../../../../core/proof/index.ts";
+import { writeDurably } from "../durable-file.ts";
+import { type FoundHop, hopsFrom } from "./epochs.ts";
+
+/** Stores the hops by which a client reached the newest epoch that it knows. */
+export interface HopStore {
+  read(): Promise<readonly Uint8Array[]>;
+  write(hops: readonly Uint8Array[]): Promise<void>;
+}
+
+/**
+ * Trust that follows the network through its epochs. It starts from the genesis and advances over hops that a quorum of
+ * the previous epoch signed. It never goes back.
+ */
+export class EpochTrust implements Trust {
+  readonly verifier: Verifier;
+  #network: Network;
+  #hops: readonly Uint8Array[];
+  readonly #store: HopStore | undefined;
+  /** Resolves once the hops found so far are stored. */
+  #taken: Promise<void> = Promise.resolve();
+
+  constructor({ network, verifier, hops = [] }: Trust, store?: HopStore) {
+    this.#network = network;
+    this.verifier = verifier;
+    this.#hops = hops;
+    this.#store = store;
+  }
+
+  /** Restores trust from the stored hops, up to the first one that does not verify. */
+  static async remembered(trust: Trust, store: HopStore): Promise<EpochTrust> {
+    const hops = await store.read();
+    const network = walkHops(trust, hops);
+    const taken = hops.slice(0, network.epoch - trust.network.epoch);
+    return new EpochTrust({ ...trust, network, hops: taken }, store);
+  }
+
+  get network(): Network {
+    return this.#network;
+  }
+
+  get hops(): readonly Uint8Array[] {
+    return this.#hops;
+  }
+
+  /**
+   * Follows and stores the hops that a server presents. Returns whether the epoch has advanced meanwhile, through this
+   * call or a concurrent one.
+   */
+  async advance(
+    server: string,
+    options: { readonly patienceMs?: number; readonly signal?: AbortSignal } = {},
+  ): Promise<boolean> {
+    const { epoch } = this.#network;
+    const found = await hopsFrom(server, this, options);
+    // One after the other: a concurrent call with fewer hops must not replace what is stored.
+    const taken = this.#taken.then(() => this.#take(found));
+    this.#taken = taken.catch(() => undefined);
+    await taken;
+    return this.#network.epoch > epoch;
+  }
+
+  async #take(found: readonly FoundHop[]): Promise<void> {
+    const further = found.filter(({ from }) => from.epoch >= this.#network.epoch);
+    const newest = further.at(-1)?.to;
+    if (newest === undefined) return;
+    const hops = [...this.#hops, ...further.map(({ wire }) => wire)];
+    await this.#store?.write(hops);
+    this.#network = newest;
+    this.#hops = hops;
+  }
+}
+
+/**
+ * Verifies an answer. If it is from an epoch unknown to this client, it first asks the server for the hops that lead
+ * there: an honest server may be ahead of the client. Throws if the server does not answer that: this is no lie.
+ */
+export async function verifyAcrossEpochs<T>(
+  trust: Trust,
+  server: string,
+  verify: () => Result<T>,
+): Promise<Result<T>> {
+  const first = verify();
+  if (first.ok || first.error.code !== "OTHER_EPOCH" || !(trust instanceof EpochTrust))
+    return first;
+  return (await trust.advance(server)) ? verify() : first;
+}
+
+const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsKept);
+
+/** Stores the hops of one network in a file that is replaced atomically and synced. */
+export class HopFile implements HopStore {
+  readonly path: string;
+
+  constructor(directory: string, group: Digest) {
+    this.path = join(directory, `${group}.epochs`);
+  }
+
+  /** Treats a damaged file as empty: servers have the hops, and the high-water mark prevents a rollback. */
+  async read(): Promise<readonly Uint8Array[]> {
+    const written = await readFile(this.path).catch(() => undefined);
+    const hops = written && read(new Uint8Array(written), hopsShape, "hops");
+    return hops?.ok ? hops.value : [];
+  }
+
+  async write(hops: readonly Uint8Array[]): Promise<void> {
+    await mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
+    await writeDurably(this.path, encode([...hops]));
+  }
+}

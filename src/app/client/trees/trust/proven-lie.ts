@@ -1,0 +1,207 @@
+import {
+  encodeEvidence,
+  filePathOf,
+  judge,
+  type ServedReceipt,
+} from "../../../../core/accountability/index.ts";
+import {
+  CodedError,
+  type Digest,
+  fromBase64,
+  isDigest,
+  isPublicKey,
+  limits,
+  type PublicKey,
+} from "../../../../core/base/index.ts";
+import {
+  decodeStateBody,
+  directoriesIn,
+  lookup,
+  MissingNodeError,
+  nodeDigest,
+} from "../../../../core/mirror/index.ts";
+import {
+  provenEntry,
+  type StateProof,
+  type Trust,
+  verifyHead,
+} from "../../../../core/proof/index.ts";
+import { askBulk, askBytes, askFields, askMany, InOrder } from "../../../shared/http/index.ts";
+import { verifyAcrossEpochs } from "./epoch-trust.ts";
+
+/** Fetches from one server the proof of the state at a height and the directory nodes on the way to a path. */
+async function stateProofFrom(
+  server: string,
+  trust: Trust,
+  about: { readonly height: number; readonly path: readonly string[] },
+): Promise<StateProof | undefined> {
+  const json = await askFields(`${server}/.smalti/head?height=${about.height}`);
+  const head = await verifyAcrossEpochs(trust, server, () => verifyHead(trust, json, about.height));
+  if (!head.ok) return undefined;
+  const bytesOf = (text: unknown): Uint8Array => fromBase64(String(text)) ?? new Uint8Array(0);
+  const proof: StateProof = {
+    note: String(json["checkpoint"]),
+    leafIndex: Number(json["leafIndex"]),
+    leaf: bytesOf(json["leaf"]),
+    hashes: (json["proof"] as unknown[]).map(bytesOf),
+    body: bytesOf(json["body"]),
+    nodes: [],
+  };
+  const body = decodeStateBody(proof.body);
+  if (!body.ok) return undefined;
+  return { ...proof, nodes: await nodesTo(server, body.value.trees, about.path) };
+}
+
+/** Fetches the directory nodes from the root to a path. Throws {@link MissingNodeError} if the server lacks one. */
+async function nodesTo(
+  server: string,
+  trees: Digest | undefined,
+  path: readonly string[],
+): Promise<readonly Uint8Array[]> {
+  const nodes = new Map<Digest, Uint8Array>();
+  const store = directoriesIn((root) => nodes.get(root));
+  for (;;) {
+    const missing = missingNode(() => lookup(store, trees, path));
+    if (missing === undefined) return [...nodes.values()];
+    if (nodes.has(missing.root)) throw missing;
+    for await (const { bytes } of askBulk(server, "nodes", new Set([missing.root])))
+      if (nodeDigest(bytes) === missing.root) nodes.set(missing.root, Buffer.from(bytes));
+    if (!nodes.has(missing.root)) throw missing;
+  }
+}
+
+function missingNode(work: () => void): MissingNodeError | undefined {
+  try {
+    work();
+    return undefined;
+  } catch (error) {
+    if (error instanceof MissingNodeError) return error;
+    throw error;
+  }
+}
+
+/** Result of comparing an answer with what the writers certified. */
+export type Checked =
+  | { readonly kind: "right" }
+  /** `evidence` is the portable proof. */
+  | { readonly kind: "wrong"; readonly evidence: Uint8Array; readonly detail: string }
+  | { readonly kind: "unknown"; readonly detail: string };
+
+/** Checks a signed answer against the certified state of its height. Any of `servers` can supply that state. */
+export async function checkReceipt(
+  trust: Trust,
+  servers: readonly string[],
+  receipt: ServedReceipt,
+): Promise<Checked> {
+  const path = filePathOf(receipt.claim.path);
+  if (path === undefined)
+    return { kind: "unknown", detail: "hosts sign no receipts for such requests" };
+  const about = { height: receipt.claim.height, path };
+  const { answers } = await askMany({
+    choice: new InOrder(servers),
+    ask: async (server) => {
+      const proof = await stateProofFrom(server, trust, about);
+      if (proof !== undefined && provenEntry(proof, about, trust).ok) return proof;
+      throw new CodedError("WRONG_ANSWER", "this is no proof of that state");
+    },
+  });
+  const [proof] = answers.values();
+  if (proof === undefined)
+    return { kind: "unknown", detail: `no server proves the state at height ${about.height}` };
+  const evidence = encodeEvidence(trust.network, { kind: "wrong-answer", receipt, proof });
+  const verdict = judge(evidence, { network: trust.network, verifier: trust.verifier });
+  if (verdict.ok) return { kind: "wrong", evidence, detail: verdict.value.detail };
+  // The proof was complete above, but judges leave out the nodes that earlier releases cannot read.
+  if (verdict.error.code === "INCOMPLETE_PROOF")
+    return {
+      kind: "unknown",
+      detail:
+        "this receipt proves nothing: a directory on the way contains a name that begins with a byte order mark; ask the publisher to remove that entry (smalti publish --delete), then get a new receipt",
+    };
+  // Any other fault says that the receipt itself is malformed, and nothing about the answer.
+  return verdict.error.code === "NOT_PROVEN"
+    ? { kind: "right" }
+    : { kind: "unknown", detail: verdict.error.detail };
+}
+
+/** Time in which servers must prove the convictions that they report, milliseconds. */
+const proofMs = 2000;
+
+/**
+ * Returns the convicted servers and what they did. Servers report convictions; each report is verified. All informers
+ * are asked at once, and none for longer than `withinMs`: one that withholds its evidence delays nobody else's.
+ */
+export async function convictedAmong(
+  trust: Trust,
+  heads: ReadonlyMap<string, unknown>,
+  withinMs = proofMs,
+): Promise<ReadonlyMap<string, string>> {
+  const endMs = performance.now() + withinMs;
+  const serverOf = serversByKey(trust, heads);
+  const convicted = new Map<string, string>();
+  const checkReports = async (informer: string, head: unknown): Promise<void> => {
+    for (const [key, evidence] of accusations(head)) {
+      const server = serverOf.get(key);
+      const deadlineMs = endMs - performance.now();
+      if (server === undefined || convicted.has(server) || deadlineMs <= 0) continue;
+      const url = `${informer}/.smalti/evidence/${evidence}`;
+      const wire = await askBytes(url, limits.evidenceBytesMax, { deadlineMs }).catch(
+        () => undefined,
+      );
+      const detail = wire && provenBy(wire, trust, key);
+      if (detail !== undefined) convicted.set(server, detail);
+    }
+  };
+  await Promise.all([...heads].map(([informer, head]) => checkReports(informer, head)));
+  return convicted;
+}
+
+/**
+ * Maps host keys to servers. A writer is identified by its address in the genesis, whatever key it claims. For a reader
+ * the claimed key is all there is.
+ */
+function serversByKey(
+  { network }: Trust,
+  heads: ReadonlyMap<string, unknown>,
+): ReadonlyMap<string, string> {
+  const serverOf = new Map<string, string>();
+  const atWriters = new Map(
+    network.writers.map(({ http, nodeKey }) => [http?.replace(/\/+$/, ""), nodeKey]),
+  );
+  for (const [server, head] of heads) {
+    const key = fieldOf(head, "host");
+    if (isPublicKey(key) && !atWriters.has(server.replace(/\/+$/, ""))) serverOf.set(key, server);
+  }
+  for (const server of heads.keys()) {
+    const key = atWriters.get(server.replace(/\/+$/, ""));
+    if (key !== undefined) serverOf.set(key, server);
+  }
+  return serverOf;
+}
+
+function fieldOf(json: unknown, name: string): unknown {
+  return typeof json === "object" && json !== null
+    ? (json as Readonly<Record<string, unknown>>)[name]
+    : undefined;
+}
+
+/** The convictions that a server reports: the key of each culprit, with the digest of one proof. */
+function accusations(head: unknown): ReadonlyMap<PublicKey, Digest> {
+  const told = fieldOf(head, "convicted");
+  if (!Array.isArray(told)) return new Map();
+  const rows = told.slice(0, limits.committeeWritersMax).flatMap((item: unknown) => {
+    const [key, evidence] = [fieldOf(item, "key"), fieldOf(item, "evidence")];
+    return isPublicKey(key) && isDigest(evidence) ? [[key, evidence] as const] : [];
+  });
+  return new Map(rows);
+}
+
+/** Returns what a host did, if the evidence convicts it. */
+function provenBy(
+  wire: Uint8Array,
+  { network, verifier }: Trust,
+  key: PublicKey,
+): string | undefined {
+  const verdict = judge(new Uint8Array(wire), { network, verifier });
+  return verdict.ok && verdict.value.culprit === key ? verdict.value.detail : undefined;
+}

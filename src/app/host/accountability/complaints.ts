@@ -1,0 +1,95 @@
+import { decodeEvidence, misbehavioursOf } from "../../../core/accountability/index.ts";
+import { type Digest, toHex } from "../../../core/base/index.ts";
+import { epochOf, type Network } from "../../../core/committee/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
+import {
+  isJointWordSigned,
+  type MirrorState,
+  messageKinds,
+  readChange,
+  readJointWord,
+  readUpdate,
+  type SignedJointWord,
+  termsOf,
+  updateOf,
+} from "../../../core/mirror/index.ts";
+
+/**
+ * A complaint of protocol version 1. It publishes its author's block secret times a point that a dealer chose, and so
+ * decrypts any one share that was encrypted to that block key before. Later shares have points that nobody could know.
+ */
+export interface Complaint {
+  /** The epoch of the block key that signed it. */
+  readonly epoch: number;
+  /** Equal for all repetitions of one complaint: they reveal nothing new. */
+  readonly id: string;
+}
+
+interface Context {
+  readonly network: Network;
+  readonly verifier: Verifier;
+}
+
+/** The complaint in an ordered message, if its shareholder signed it. Whether execution accepted it does not matter. */
+export function complaintIn(
+  kind: number,
+  wire: Uint8Array,
+  { network, verifier }: Context,
+): Complaint | undefined {
+  const message = keyMessageIn(kind, wire, network);
+  if (message?.says.kind !== "complains") return undefined;
+  const { epoch, place, says } = message;
+  const by = epochOf(network, epoch)?.writers[place - 1]?.blockKey;
+  if (by === undefined || !isJointWordSigned(message, { by, verifier, group: network.group }))
+    return undefined;
+  return { epoch, id: `${epoch} ${place} ${toHex(says.value)}` };
+}
+
+function keyMessageIn(
+  kind: number,
+  wire: Uint8Array,
+  network: Network,
+): SignedJointWord | undefined {
+  if (kind === messageKinds.joint) {
+    const read = readJointWord(wire);
+    return read.ok ? read.value : undefined;
+  }
+  if (kind !== messageKinds.evidence) return undefined;
+  const read = decodeEvidence(wire, misbehavioursOf(network));
+  return read.ok && read.value.evidence.kind === "false-part"
+    ? read.value.evidence.word
+    : undefined;
+}
+
+const isSealing = (wire: Uint8Array): boolean => {
+  const record = updateOf(wire);
+  return record !== undefined && termsOf(record)?.sealed !== undefined;
+};
+
+/**
+ * The secrets that a complaint can expose, each by the id of the message that begins it: threshold keys and closed
+ * embargoes. Proposals and pending updates count too, because they carry their encrypted shares already.
+ */
+export function secretsIn(state: MirrorState): ReadonlySet<Digest> {
+  const { jointKeys, embargoes, pending, membership } = state;
+  const secrets = new Set<Digest>();
+  for (const { by } of jointKeys.values()) secrets.add(by);
+  for (const [id, { change }] of membership.proposals)
+    if (change.kind === "joint-key" && change.brought !== undefined) secrets.add(id);
+  for (const [id, { phase }] of embargoes)
+    if (phase === "sealed" || phase === "due") secrets.add(id);
+  for (const { id, wire } of pending.values()) if (isSealing(wire)) secrets.add(id);
+  return secrets;
+}
+
+/** The id that a secret has if this ordered message begins it. */
+export function secretIn(kind: number, wire: Uint8Array, group: Digest): Digest | undefined {
+  if (kind === messageKinds.change) {
+    const read = readChange(wire, group);
+    return read.ok ? read.value.id : undefined;
+  }
+  if (kind !== messageKinds.update || !isSealing(wire)) return undefined;
+  // A copy with a wrong signature shows the encrypted shares all the same.
+  const read = readUpdate(wire, undefined, { verify: () => true });
+  return read.ok ? read.value.id : undefined;
+}

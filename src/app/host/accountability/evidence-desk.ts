@@ -1,0 +1,267 @@
+import { judge, kindName, type Verdict } from "../../../core/accountability/index.ts";
+import {
+  type Author,
+  type Digest,
+  fail,
+  limits,
+  ok,
+  type PublicKey,
+  type Result,
+  toBase64,
+} from "../../../core/base/index.ts";
+import { type Network, nextEpoch } from "../../../core/committee/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
+import {
+  type ConvictionRecord,
+  keysOf,
+  messageKinds,
+  readPardon,
+} from "../../../core/mirror/index.ts";
+import {
+  type Opinion,
+  opinionIn,
+  reasonText,
+  type Statement,
+} from "../../../core/opinion/index.ts";
+import type { LoadedKey } from "../../../io/files/index.ts";
+import type { Config } from "../config/index.ts";
+import type { ConvictionRow, EvidenceRow, OpinionRow, OpinionsReport } from "../gateway/index.ts";
+import type { Role, WriterRole } from "../loop/index.ts";
+import type { Archive } from "../store/index.ts";
+
+/** Time for which signed opinions are reused, milliseconds. */
+const signEveryMs = 1000;
+
+/** Judged proofs to remember. When there are more, all are forgotten. */
+const rowsKept = 4096;
+
+interface EvidenceParts {
+  readonly network: Network;
+  readonly verifier: Verifier;
+  readonly nodeKey: LoadedKey;
+  readonly config: Pick<Config, "moniker">;
+  readonly archive: Archive;
+  readonly role: Role;
+  readonly writer: WriterRole | undefined;
+  /** A reader's opinions on its sources. */
+  readonly reader: { opinions(): readonly Omit<OpinionRow, "by">[] } | undefined;
+}
+
+/** Shows this host's opinions and the proofs that it has, and takes proofs from others. */
+export class EvidenceDesk {
+  readonly #parts: EvidenceParts;
+  #signed: { readonly atMs: number; readonly wires: Promise<readonly string[]> } | undefined;
+
+  constructor(parts: EvidenceParts) {
+    this.#parts = parts;
+  }
+
+  /** The host's own key. */
+  get key(): PublicKey {
+    return this.#parts.nodeKey.publicKey;
+  }
+
+  #nameOf(key: PublicKey): { readonly host: string; readonly role: "writer" | "reader" } {
+    const writer = this.#parts.network.writers.find(({ nodeKey }) => nodeKey === key);
+    return writer === undefined
+      ? { host: key.slice(0, 16), role: "reader" }
+      : { host: writer.name, role: "writer" };
+  }
+
+  #writer(author: Author): string {
+    return this.#parts.network.writers[author]?.name ?? String(author);
+  }
+
+  async report(): Promise<OpinionsReport> {
+    const { config, network, role } = this.#parts;
+    const { opinions, commit } = role.state;
+    const writers = network.writers.map(({ name }) => name);
+    const row = (by: Author): Record<string, Opinion> =>
+      Object.fromEntries(
+        network.writers
+          .filter(({ index }) => index !== by)
+          .map(({ index, name }) => [name, opinionIn(opinions, by, index)]),
+      );
+    const matrix = Object.fromEntries(network.writers.map(({ index, name }) => [name, row(index)]));
+    return {
+      version: 1,
+      host: config.moniker,
+      network: network.group,
+      commit: commit.index,
+      writers,
+      matrix,
+      reasons: [...opinions.values()]
+        .filter(({ opinion }) => opinion !== "ok")
+        .map((statement) => this.#row(statement)),
+      own: this.#own(),
+      signed: await this.#signedNow(),
+      convicted: this.#convictions(),
+      leaving: this.#leaving(),
+    };
+  }
+
+  /** Names of the writers that the next epoch would not have, if it began now. */
+  #leaving(): readonly string[] {
+    const { network, role } = this.#parts;
+    const { configuration, algorithms } = network;
+    const { membership, convicted, tsMs, protocol } = role.state;
+    const next = nextEpoch(membership, {
+      ...{ configuration, algorithms, tsMs, protocol },
+      convicted: keysOf(convicted, configuration),
+    });
+    if (!next.ok) return [];
+    const staying = new Set(next.value.configuration.members.map(({ nodeKey }) => nodeKey));
+    return network.writers.flatMap(({ name, nodeKey }) => (staying.has(nodeKey) ? [] : [name]));
+  }
+
+  #row({ by, about, opinion, reason }: Statement): OpinionRow {
+    return {
+      by: this.#writer(by),
+      about: this.#writer(about),
+      opinion,
+      explained: reasonText(opinion, reason),
+      code: reason.code,
+      rounds: reason.rounds,
+      sinceMs: reason.sinceMs,
+    };
+  }
+
+  #own(): readonly OpinionRow[] {
+    const { writer, reader, config } = this.#parts;
+    const { moniker } = config;
+    if (reader !== undefined) return reader.opinions().map((row) => ({ by: moniker, ...row }));
+    return (writer?.vitals.opinions ?? []).map(({ about, opinion, reason }) => ({
+      by: moniker,
+      about: this.#writer(about),
+      opinion,
+      explained: reasonText(opinion, reason),
+      code: reason.code,
+      rounds: reason.rounds,
+      sinceMs: reason.sinceMs,
+    }));
+  }
+
+  /** Signs the current opinions, at most once in {@link signEveryMs}, however many clients ask. */
+  #signedNow(): Promise<readonly string[]> {
+    const now = performance.now();
+    if (this.#signed === undefined || now >= this.#signed.atMs + signEveryMs) {
+      const statements = this.#parts.writer?.statements() ?? Promise.resolve([]);
+      const wires = statements.then((all) => all.map(({ wire }) => toBase64(wire)));
+      this.#signed = { atMs: now, wires };
+    }
+    return this.#signed.wires;
+  }
+
+  #convictions(): readonly ConvictionRow[] {
+    const rows: ConvictionRow[] = [];
+    for (const [key, record] of this.#parts.archive.convictions())
+      rows.push({ key, ...this.#nameOf(key), ...rowOf(record, this.#parts.network) });
+    return rows;
+  }
+
+  /** Lists the first few convictions. `opinions.json` has all. */
+  convicted(): readonly { readonly key: PublicKey; readonly evidence: Digest }[] {
+    const rows: { key: PublicKey; evidence: Digest }[] = [];
+    for (const [key, { pardon, evidence }] of this.#parts.archive.convictions())
+      if (pardon === "" && rows.length < limits.committeeWritersMax) rows.push({ key, evidence });
+    return rows;
+  }
+
+  /** Ordered proof → its row. Bound: `rowsKept` (4096) proofs; cleared when full. */
+  readonly #rows = new Map<Digest, EvidenceRow>();
+
+  #court(): Parameters<typeof judge>[1] {
+    return { network: this.#parts.network, verifier: this.#parts.verifier };
+  }
+
+  evidence(): readonly EvidenceRow[] {
+    const rows: EvidenceRow[] = [];
+    for (const [id, wire] of this.#parts.archive.evidence()) {
+      const row = this.#judged(id, wire);
+      if (row !== undefined) rows.push(row);
+    }
+    const ordered = new Set(rows.map(({ id }) => id));
+    for (const verdict of this.#parts.writer?.found ?? [])
+      if (!ordered.has(verdict.id)) rows.push(this.#rowOf(verdict, "found"));
+    return rows;
+  }
+
+  #rowOf(verdict: Verdict, state: EvidenceRow["state"]): EvidenceRow {
+    const { id, kind, culprit, detail, wire } = verdict;
+    const { host } = this.#nameOf(culprit);
+    return { id, kind, host, key: culprit, detail, bytes: wire.length, state };
+  }
+
+  /** Judges an ordered proof, and remembers the result, which never changes. */
+  #judged(id: Digest, wire: Uint8Array): EvidenceRow | undefined {
+    const known = this.#rows.get(id);
+    if (known !== undefined) return known;
+    const verdict = judge(wire, this.#court());
+    if (!verdict.ok) return undefined;
+    const row = this.#rowOf(verdict.value, "ordered");
+    if (this.#rows.size >= rowsKept) this.#rows.clear();
+    this.#rows.set(id, row);
+    return row;
+  }
+
+  proof(id: Digest): Uint8Array | undefined {
+    const found = this.#parts.writer?.found.find((verdict) => verdict.id === id);
+    return this.#parts.archive.proofOfMisdeed(id) ?? found?.wire;
+  }
+
+  /** Takes a proof from a client. Resolves once the writer has stored it. */
+  async submit(
+    wire: Uint8Array,
+  ): Promise<Result<{ readonly id: Digest; readonly detail: string }>> {
+    const { writer } = this.#parts;
+    if (writer === undefined)
+      return fail("NOT_A_WRITER", "this host is a reader; send the evidence to a writer");
+    if (!(wire instanceof Uint8Array) || wire.length === 0)
+      return fail("BAD_REQUEST", "expected the evidence as an application/octet-stream body");
+    const verdict = judge(wire, this.#court());
+    if (!verdict.ok) return verdict;
+    const stored = await writer.pushDurably({ type: "evidence", wire: Uint8Array.from(wire) });
+    if (!stored.ok) return stored;
+    return ok({ id: verdict.value.id, detail: verdict.value.detail });
+  }
+
+  pardon(wire: Uint8Array): Result<{ readonly id: Digest }> {
+    const { network, verifier, archive, role } = this.#parts;
+    const read = readPardon(wire, network.group, verifier);
+    if (!read.ok) return read;
+    const { administrator, culprit, evidence } = read.value.record;
+    if (!role.state.policy.administrators.includes(administrator))
+      return fail("NOT_PERMITTED", "the key is not an administrator's");
+    const record = archive.conviction(culprit);
+    if (record === undefined || record.pardon !== "" || record.evidence !== evidence)
+      return fail(
+        "NOTHING_TO_PARDON",
+        "the host is not convicted, is pardoned already, or a later proof convicts it",
+      );
+    if (network.configuration.threshold > 1)
+      return fail(
+        "TOO_FEW_SIGNATURES",
+        "this network needs the signatures of several administrators",
+      );
+    const ordered = role.order(messageKinds.pardon, wire);
+    return ordered.ok ? ok({ id: read.value.id }) : ordered;
+  }
+
+  /** Sets the operator's opinion on another writer; `undefined` withdraws it. Faults: NOT_A_WRITER, UNKNOWN_WRITER. */
+  say(name: string, opinion: Opinion | undefined): Result<void> {
+    const about = this.#parts.network.writers.find((writer) => writer.name === name);
+    if (this.#parts.writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");
+    if (about === undefined || about.name === this.#parts.config.moniker)
+      return fail("UNKNOWN_WRITER", `${name} is not another writer of this network`);
+    this.#parts.writer.push({ type: "operator-says", about: about.index, opinion });
+    return ok(undefined);
+  }
+}
+
+function rowOf(
+  record: ConvictionRecord,
+  network: Network,
+): Pick<ConvictionRow, "kind" | "count" | "evidence" | "tsMs" | "pardon"> {
+  const { of, count, evidence, tsMs, pardon } = record;
+  return { kind: kindName(network, of), count, evidence, tsMs, pardon };
+}

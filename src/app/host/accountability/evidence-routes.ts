@@ -1,0 +1,108 @@
+import type { FastifyInstance } from "fastify";
+import { isDigest, isPublicKey, limits } from "../../../core/base/index.ts";
+import { FairLimiter } from "../../shared/async/index.ts";
+import {
+  answer,
+  bodyOf,
+  type NeighbourReport,
+  type PossessionQuestion,
+  refuseCode,
+  runFairly,
+} from "../gateway/index.ts";
+import type { AuditReports } from "./audit-reports.ts";
+import type { EvidenceDesk } from "./evidence-desk.ts";
+import type { MirrorList } from "./mirror-list.ts";
+import type { PossessionDesk } from "./possession-desk.ts";
+
+/** Possession proofs whose content is read and hashed at the same time. */
+const proofsAtOnce = 8;
+
+interface Duties {
+  readonly evidence: EvidenceDesk;
+  readonly possession: PossessionDesk;
+  readonly audits: AuditReports;
+  readonly mirrors: MirrorList;
+  readonly neighbours: { report(): NeighbourReport };
+}
+
+/** Serves opinions and proofs of misbehaviour. Clients need not trust them: proofs verify by themselves. */
+export function accountabilityRoutes(server: FastifyInstance, now: () => Duties): void {
+  mirrorRoutes(server, now);
+  server.get("/.smalti/opinions.json", async (_, reply) =>
+    reply.header("cache-control", "no-store").send(await now().evidence.report()),
+  );
+  server.get("/.smalti/evidence", (_, reply) =>
+    reply.header("cache-control", "no-store").send({ evidence: now().evidence.evidence() }),
+  );
+  server.get("/.smalti/evidence/:id", (request, reply) => {
+    const { id } = request.params as { id: string };
+    const wire = isDigest(id) ? now().evidence.proof(id) : undefined;
+    if (wire === undefined) return refuseCode(reply, "NOT_FOUND", "no such evidence here");
+    return reply
+      .header("cache-control", "public, max-age=31536000, immutable")
+      .type("application/cbor")
+      .send(Buffer.from(wire));
+  });
+  server.post(
+    "/.smalti/v1/evidence",
+    { bodyLimit: limits.evidenceBytesMax },
+    async (request, reply) => answer(reply, await now().evidence.submit(bodyOf(request))),
+  );
+  server.post("/.smalti/v1/pardons", async (request, reply) =>
+    answer(reply, now().evidence.pardon(bodyOf(request))),
+  );
+  const proofs = new FairLimiter(proofsAtOnce);
+  server.get("/.smalti/v1/possession/:digest", async (request, reply) => {
+    const { digest } = request.params as { digest: string };
+    const question = questionIn(request.query as Record<string, unknown>);
+    if (!isDigest(digest) || question === undefined)
+      return refuseCode(reply, "BAD_REQUEST", "digest and nonce must be 64 hex digits each");
+    const proof = await runFairly(request, proofs, () => now().possession.answer(digest, question));
+    return answer(reply, proof);
+  });
+  server.get("/.smalti/v1/audits/:writer", async (request, reply) => {
+    const { writer } = request.params as { writer: string };
+    const report = isPublicKey(writer) ? await now().audits.of(writer) : undefined;
+    if (report === undefined)
+      return refuseCode(reply, "NOT_FOUND", "no audit report of this writer is here");
+    return reply
+      .header("cache-control", "no-store")
+      .type("application/cbor")
+      .send(Buffer.from(report));
+  });
+}
+
+/** Lists the hosts that serve this network. */
+function mirrorRoutes(server: FastifyInstance, now: () => Duties): void {
+  server.get("/.smalti/mirrors.json", async (_, reply) => {
+    await now().mirrors.ask();
+    const known = now()
+      .neighbours.report()
+      .neighbours.filter(({ isMet }) => isMet);
+    return reply
+      .header("cache-control", "max-age=30")
+      .send({ mirrors: now().mirrors.rows(), known });
+  });
+  // One URL a line, as apt and others read lists of mirrors. Mirrors with a known problem are left out.
+  server.get("/.smalti/mirrors.txt", (_, reply) => {
+    const good = now()
+      .mirrors.rows()
+      .filter(({ problem }) => problem === undefined);
+    return reply
+      .header("cache-control", "max-age=30")
+      .type("text/plain; charset=utf-8")
+      .send(good.map(({ url }) => `${url}/\n`).join(""));
+  });
+}
+
+/** Parses `?nonce=HEX`, with `bytes=START-END` and `at=HEIGHT/TREE/PATH` if they are there. */
+function questionIn({ nonce, bytes, at }: Record<string, unknown>): PossessionQuestion | undefined {
+  if (!isDigest(nonce)) return undefined;
+  const [, start, end] = /^(\d{1,15})-(\d{1,15})$/.exec(String(bytes)) ?? [];
+  const [, height, path] = /^(\d{1,15})\/(.+)$/s.exec(String(at)) ?? [];
+  return {
+    nonce,
+    part: start === undefined ? undefined : [Number(start), Number(end)],
+    at: path === undefined ? undefined : { height: Number(height), path },
+  };
+}

@@ -1,0 +1,55 @@
+import { kindName, type Verdict } from "../../../core/accountability/index.ts";
+import type { PublicKey } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import type { ConvictionRecord } from "../../../core/mirror/index.ts";
+import type { Log, Metrics } from "../telemetry/index.ts";
+
+/** Counted misdeeds to remember; the oldest are forgotten. */
+const offencesMax = 10_000;
+
+/** Counts every proven misdeed once, and logs it for the operator. */
+export class Offences {
+  /** Bound: `offencesMax` (10 000); the oldest is dropped. */
+  readonly #counted = new Set<string>();
+  readonly #to: { readonly network: Network; readonly log: Log; readonly metrics: Metrics };
+
+  constructor(to: { readonly network: Network; readonly log: Log; readonly metrics: Metrics }) {
+    this.#to = to;
+  }
+
+  /** Takes a proven misdeed, whether this host found it, heard of it or saw it in the order. */
+  tell(proof: Pick<Verdict, "offence" | "culprit" | "detail"> & { readonly kind: string }): void {
+    if (!this.#isNew(proof.offence)) return;
+    const { network, log, metrics } = this.#to;
+    const writer = network.writers.find(({ nodeKey }) => nodeKey === proof.culprit);
+    const offender = writer?.name ?? proof.culprit.slice(0, 16);
+    // Readers share one label: anybody can create a reader, and metrics must stay bounded.
+    metrics.evidence.inc({ kind: proof.kind, offender: writer?.name ?? "reader" });
+    log.error(
+      { offender, kind: proof.kind, detail: proof.detail },
+      "misbehaviour is proven; see: smalti evidence ls",
+    );
+  }
+
+  #isNew(offence: string): boolean {
+    if (this.#counted.has(offence)) return false;
+    this.#counted.add(offence);
+    for (const oldest of this.#counted) {
+      if (this.#counted.size <= offencesMax) break;
+      this.#counted.delete(oldest);
+    }
+    return true;
+  }
+}
+
+/** Counts the stored convictions, so that the metric survives a restart. */
+export function countConvictions(
+  convictions: Iterable<readonly [PublicKey, ConvictionRecord]>,
+  { network, metrics }: { readonly network: Network; readonly metrics: Metrics },
+): void {
+  for (const [key, { of, count }] of convictions) {
+    const writer = network.writers.find(({ nodeKey }) => nodeKey === key);
+    const kind = kindName(network, of);
+    metrics.evidence.inc({ kind, offender: writer?.name ?? "reader" }, count);
+  }
+}

@@ -1,0 +1,89 @@
+import type { FastifyInstance } from "fastify";
+import { isDigest, limits } from "../../../core/base/index.ts";
+import { encode } from "../../../core/codec/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import { answer, bodyOf, natural, outflow, refuseCode } from "../gateway/index.ts";
+import type { ChangeDesk } from "./change-desk.ts";
+import type { ProtocolAnnouncer } from "./protocol-announcer.ts";
+import type { RefoundingDesk } from "./refounding-desk.ts";
+import type { SnapshotDesk } from "./snapshot-desk.ts";
+
+interface Duties {
+  readonly network: Pick<Network, "group">;
+  readonly changes: ChangeDesk;
+  readonly protocols: ProtocolAnnouncer;
+  readonly snapshots: SnapshotDesk;
+  readonly refounding: RefoundingDesk;
+}
+
+/** Serves the present and the next configuration and the hops between epochs. Takes changes of the committee. */
+export function epochRoutes(server: FastifyInstance, now: () => Duties): void {
+  server.get("/.smalti/epochs", (request, reply) => {
+    const { group = now().network.group, from = "0" } = request.query as Record<string, string>;
+    const epoch = natural(from);
+    if (!isDigest(group) || epoch === undefined)
+      return refuseCode(reply, "BAD_REQUEST", "group must be 64 hex digits, and from a number");
+    return reply
+      .header("cache-control", "no-store")
+      .type("application/cbor")
+      .send(Buffer.from(encode([...now().changes.hops(group, epoch)])));
+  });
+  server.get("/.smalti/epoch.json", (_, reply) =>
+    reply.header("cache-control", "no-store").send(now().changes.report()),
+  );
+  server.get("/.smalti/v1/protocols", (_, reply) =>
+    reply.header("cache-control", "no-store").send(now().protocols.announcements),
+  );
+  snapshotRoutes(server, now);
+  refoundingRoutes(server, now);
+  const small = { bodyLimit: limits.messageBytesMax };
+  server.post("/.smalti/v1/changes", small, (request, reply) =>
+    answer(reply, now().changes.change(bodyOf(request))),
+  );
+  server.post("/.smalti/v1/ready", small, (request, reply) => {
+    const taken = now().changes.ready(bodyOf(request));
+    return answer(reply, taken.ok ? { ok: true, value: { ok: true } } : taken);
+  });
+}
+
+/** Serves the snapshot with which an epoch began: its proof, its list of pieces, and the pieces. */
+function snapshotRoutes(server: FastifyInstance, now: () => Duties): void {
+  server.get("/.smalti/state", (_, reply) => {
+    const offer = now().snapshots.offer();
+    if (offer === undefined) return refuseCode(reply, "NOT_FOUND", "no snapshot is here");
+    return reply
+      .header("cache-control", "no-store")
+      .type("application/cbor")
+      .send(Buffer.from(offer));
+  });
+  server.get("/.smalti/state/:digest", async (request, reply) => {
+    const { digest } = request.params as { digest: string };
+    const bytes = natural((request.query as { bytes?: string }).bytes);
+    if (!isDigest(digest) || bytes === undefined || bytes > limits.snapshotListBytesMax)
+      return refuseCode(reply, "BAD_REQUEST", "name a piece by its digest and length in bytes");
+    const piece = await outflow.reading(() => now().snapshots.piece(digest, bytes));
+    if (!piece.ok) return answer(reply, piece);
+    reply.header("cache-control", "public, max-age=31536000, immutable");
+    reply.type("application/octet-stream");
+    return reply.send(Buffer.from(piece.value));
+  });
+}
+
+/** Serves what administrators need to refound a network whose committee is lost, and takes their documents. */
+function refoundingRoutes(server: FastifyInstance, now: () => Duties): void {
+  server.get("/.smalti/v1/refounding", (_, reply) => {
+    const base = now().refounding.base();
+    if (base === undefined) return refuseCode(reply, "NOT_FOUND", "nothing is certified here");
+    return reply
+      .header("cache-control", "no-store")
+      .type("application/cbor")
+      .send(Buffer.from(base));
+  });
+  const limited = { bodyLimit: 2 * limits.hopBytesMax };
+  server.post("/.smalti/v1/refounding", limited, async (request, reply) =>
+    answer(reply, await now().refounding.take(bodyOf(request))),
+  );
+  server.post("/.smalti/v1/contest", limited, (request, reply) =>
+    answer(reply, now().refounding.contest(bodyOf(request))),
+  );
+}

@@ -1,0 +1,33 @@
+export { ChangeDesk } from "./change-desk.ts";
+export { EpochEnd } from "./epoch-end.ts";
+export {
+  blockKeyAmong,
+  blockKeysIn,
+  checkRoleKeys,
+  hasEntered,
+  hasMovedOn,
+  keysNamedBy,
+  lastMark,
+  markEntered,
+  type RoleKeys,
+  writersMet,
+} from "./epoch-keys.ts";
+export { epochRoutes } from "./epoch-routes.ts";
+export { SplitReachedError, storeHops } from "./hops.ts";
+export { Joining } from "./joining.ts";
+export { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
+export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
+export { OncePerCommit } from "./once-per-commit.ts";
+export { ProtocolAnnouncer, protocolStatus } from "./protocol-announcer.ts";
+export { RefoundingDesk, whyContested } from "./refounding-desk.ts";
+export { savedShares } from "./saved-shares.ts";
+export { SnapshotDesk } from "./snapshot-desk.ts";
+export { restoreConsents } from "./split/split-consents.ts";
+export { SplitFollower } from "./split/split-follower.ts";
+export { groupsAt } from "./split/split-groups.ts";
+export { splitRoutes } from "./split/split-routes.ts";
+export { SplitDesk } from "./split/split-service.ts";
+export { ClockWatch } from "./time/clock-watch.ts";
+export { OrderClock } from "./time/order-clock.ts";
+export { TimeDesk, timeRoute } from "./time/roughtime-service.ts";
+export { TimePort } from "./time/time-port.ts";

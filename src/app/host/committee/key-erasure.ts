@@ -1,0 +1,118 @@
+import { hasRule, type PublicKey } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import { readNote } from "../../../core/crypto/index.ts";
+import {
+  decodeSeal,
+  decryptShare,
+  holderAmong,
+  type MirrorState,
+  type Sharings,
+  sharingId,
+  sharingsOf,
+  stateKeys,
+} from "../../../core/mirror/index.ts";
+import { groupsOf } from "../../../core/split/index.ts";
+import type { StateStore } from "../../../io/ports/index.ts";
+import type { Heads } from "../sync/index.ts";
+import { blockKeysIn, eraseOldKeys } from "./epoch-keys.ts";
+import { isKeyLost } from "./lost-key.ts";
+import { eraseLeftovers, eraseShare, savedShares, saveShare } from "./saved-shares.ts";
+
+/** Decides when a host erases the keys and shares of earlier epochs. */
+
+/** A host in the newest epoch that it knows. */
+interface KeyOwner {
+  readonly network: Network;
+  readonly role: { readonly state: MirrorState };
+  readonly store: { readonly state: StateStore };
+  readonly nodeKey: { readonly publicKey: PublicKey };
+  readonly keysDirectory: string;
+}
+
+/** Whether a checkpoint of this epoch is certified. The committee before it is then no longer needed. */
+export function hasCertified({ epoch }: Network, heads: Pick<Heads, "newest">): boolean {
+  const note = epoch === 0 ? undefined : heads.newest?.note;
+  const read = note === undefined ? undefined : readNote(note);
+  return read?.ok === true && read.value.checkpoint.epoch === epoch;
+}
+
+/** Order time after which protocol version 1 no longer reverts to a fallback, with a margin; milliseconds. */
+const revertMs = 3_600_000;
+
+/** The sharings of all threshold keys. Only the store is read: the state may be a batch ahead of it. */
+function allSharings({ role, store }: KeyOwner): readonly Sharings[] {
+  const get = (key: string): Uint8Array | undefined => store.state.get(key);
+  return [...role.state.jointKeys.keys()].map((name) => sharingsOf(name, { get }));
+}
+
+/** Block keys of earlier epochs whose holders have yet to reshare to the present writers. Their epoch stays open. */
+function keptKeys(owner: KeyOwner, sharings: readonly Sharings[]): ReadonlySet<PublicKey> {
+  const { network, role, store } = owner;
+  // Version 1 reshares from a fallback only with the block key's signature. Later versions need just the saved share.
+  const mayRevert =
+    !hasRule("shareKeys", role.state) && role.state.tsMs <= network.startMs + revertMs;
+  const ofKeys = sharings.flatMap(({ current, fallbacks }) => {
+    if (current !== undefined && current.epoch !== network.epoch) return [current];
+    return mayRevert ? fallbacks : [];
+  });
+  const ofEmbargoes = [...role.state.embargoes].flatMap(([id, { epoch, phase }]) => {
+    const isClosed = phase === "sealed" || phase === "due";
+    const seal = isClosed && epoch < network.epoch && store.state.get(stateKeys.seal(id));
+    return seal ? [{ epoch, holders: decodeSeal(seal).holders }] : [];
+  });
+  const awaited = [...ofKeys, ...ofEmbargoes].filter((shares) => !isKeyLost(network, shares));
+  return new Set(awaited.flatMap(({ holders }) => holders.keys));
+}
+
+/** Saves this host's shares in the sharings of earlier epochs, and erases those of sharings that are gone. */
+async function updateSavedShares(owner: KeyOwner, sharings: readonly Sharings[]): Promise<void> {
+  const { keysDirectory, network } = owner;
+  const { group, epoch } = network;
+  const [saved, keys] = await Promise.all([savedShares(keysDirectory), blockKeysIn(keysDirectory)]);
+  const all = sharings.flatMap(({ current, fallbacks }) => [current ?? [], fallbacks].flat());
+  const needed = new Map(
+    all.filter((one) => one.epoch < epoch).map((one) => [sharingId(one), one]),
+  );
+  for (const [id, sharing] of needed) {
+    const holder = holderAmong(sharing.holders.keys, { keyWith: (key) => keys.get(key) });
+    const share = holder && !saved.has(id) ? decryptShare(sharing, holder) : undefined;
+    if (share !== undefined) await saveShare(keysDirectory, id, { ...share, group, epoch });
+  }
+  for (const [id, share] of saved) {
+    // A host that lost its data executes earlier epochs again, and does not know of the sharing there.
+    const isKnown =
+      share.group === group ? share.epoch <= epoch : groupsOf(network).has(share.group);
+    if (isKnown && !needed.has(id)) await eraseShare(keysDirectory, id);
+  }
+}
+
+/**
+ * The erasure in progress in each directory. Two at once would write the same temporary file. Bound: one per host in
+ * the process; removed when the erasure ends.
+ */
+const running = new Map<string, Promise<unknown>>();
+
+/**
+ * Erases the keys and shares of earlier epochs that no resharing needs. Returns the number of erased key files, and whether
+ * any writer must still keep a block key. Throws KEY_*, and the errors of the file system.
+ */
+export function eraseUnneededKeys(
+  owner: KeyOwner,
+): Promise<{ readonly erased: number; readonly isKeeping: boolean }> {
+  const { keysDirectory, network, nodeKey } = owner;
+  const erase = async (): ReturnType<typeof eraseUnneededKeys> => {
+    const sharings = allSharings(owner);
+    const kept = keptKeys(owner, sharings);
+    // What allows the erasure must survive a crash.
+    await owner.store.state.flushed();
+    await eraseLeftovers(keysDirectory);
+    await updateSavedShares(owner, sharings);
+    const erased = await eraseOldKeys(keysDirectory, { network, nodeKey: nodeKey.publicKey, kept });
+    return { erased, isKeeping: kept.size > 0 };
+  };
+  const result = (running.get(keysDirectory) ?? Promise.resolve()).then(erase, erase);
+  running.set(keysDirectory, result);
+  return result.finally(() => {
+    if (running.get(keysDirectory) === result) running.delete(keysDirectory);
+  });
+}

@@ -1,0 +1,75 @@
+import type { Author, PublicKey } from "../../../../core/base/index.ts";
+import type { Network } from "../../../../core/committee/index.ts";
+import type { Verifier } from "../../../../core/crypto/index.ts";
+import { type LoadedKey, replaceFile } from "../../../../io/files/index.ts";
+import type { Signal } from "../../../shared/async/index.ts";
+import { every, type Service } from "../../../shared/async/index.ts";
+import { withSplit } from "../../../shared/genesis/index.ts";
+import type { WriterRole } from "../../loop/index.ts";
+import { type HostStore, hopsIn, keepSplit } from "../../store/index.ts";
+import { SplitReachedError } from "../hops.ts";
+import { groupsAt } from "./split-groups.ts";
+
+/** Interval at which a host that joined a new group looks for the founding document of that group, milliseconds. */
+const seekEveryMs = 3000;
+
+interface FollowerParts {
+  readonly network: Network;
+  readonly verifier: Verifier;
+  readonly nodeKey: LoadedKey;
+  readonly genesisFile: string;
+  readonly genesisText: string;
+  readonly store: HostStore;
+  readonly news: Signal;
+  readonly writer: Pick<WriterRole, "hasLeft">;
+  readonly fatal: (error: unknown) => void;
+}
+
+/** Takes a writer into the group that it joined, once all members of the group have founded it. */
+export class SplitFollower implements Service {
+  readonly #parts: FollowerParts;
+
+  constructor(parts: FollowerParts) {
+    this.#parts = parts;
+  }
+
+  start(signal: AbortSignal): void {
+    void every(seekEveryMs, signal, () => this.#seek());
+  }
+
+  async #seek(): Promise<void> {
+    const { network, nodeKey, writer } = this.#parts;
+    if (!writer.hasLeft) return;
+    for (const { http, nodeKey: key } of network.writers) {
+      const found = key === nodeKey.publicKey ? undefined : await this.#ownGroupAt(http);
+      if (found !== undefined) return this.follow(found, true);
+    }
+  }
+
+  /** Asks a server for the founding document of this host's new group. */
+  async #ownGroupAt(http: string): Promise<Uint8Array | undefined> {
+    const { network, nodeKey } = this.#parts;
+    const keyOf = (author: Author): PublicKey | undefined => network.writers[author]?.nodeKey;
+    const groups = await groupsAt(http, this.#parts);
+    return groups.find(({ members }) => members.some((one) => keyOf(one) === nodeKey.publicKey))
+      ?.wire;
+  }
+
+  /**
+   * Keeps the founding document of a group. If this host is a member, its genesis names the group from now on, and the
+   * host has to start again.
+   */
+  async follow(wire: Uint8Array, isMine: boolean): Promise<void> {
+    const { network, store, news, genesisFile, genesisText, fatal } = this.#parts;
+    try {
+      if (keepSplit(store.state, wire)) news.notify();
+      if (!isMine) return;
+      const hops = [...hopsIn(store.state, network)];
+      await replaceFile(genesisFile, withSplit(genesisText, wire, hops), 0o644);
+      await store.state.flushed();
+      fatal(new SplitReachedError());
+    } catch (error) {
+      fatal(error);
+    }
+  }
+}

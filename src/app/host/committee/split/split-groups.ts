@@ -1,0 +1,33 @@
+import { fromBase64 } from "../../../../core/base/index.ts";
+import type { Network } from "../../../../core/committee/index.ts";
+import type { Verifier } from "../../../../core/crypto/index.ts";
+import { readGroup, type SplitGroup } from "../../../../core/split/index.ts";
+import { askFields, type Reach, rowsOf } from "../../../shared/http/index.ts";
+
+/** Founding documents that are read from one answer. The others are ignored. */
+const documentsMax = 16;
+const patienceMs = 2000;
+
+/**
+ * Asks a host, which need not be honest, for the groups that split from a network. Returns those whose founding
+ * documents verify; none if the host gives no usable answer.
+ */
+export async function groupsAt(
+  http: string,
+  by: {
+    readonly network: Network;
+    readonly verifier: Verifier;
+    readonly reach?: Reach | undefined;
+    readonly signal?: AbortSignal;
+  },
+): Promise<readonly SplitGroup[]> {
+  const url = `${http}/.smalti/splits.json`;
+  const { reach, signal } = by;
+  const asked = { patienceMs, reach, ...(signal === undefined ? {} : { signal }) };
+  const report = await askFields(url, asked).catch(() => undefined);
+  return rowsOf(report?.["groups"], documentsMax).flatMap(({ wire }) => {
+    const document = typeof wire === "string" ? fromBase64(wire) : undefined;
+    const group = document && readGroup(document, by);
+    return group?.ok ? [group.value] : [];
+  });
+}

@@ -1,0 +1,53 @@
+import { parse } from "smol-toml";
+import * as v from "valibot";
+import { ConfigError } from "../../shared/genesis/index.ts";
+
+/** Table of the config → the schemas of its settings. */
+export type Tables = ReadonlyMap<string, Readonly<Record<string, v.GenericSchema>>>;
+
+/**
+ * Parses a value as TOML; anything else is plain text. So is what only looks like another type: a directory may be
+ * named 2026.
+ */
+function settingIn(text: string, setting: v.GenericSchema | undefined): unknown {
+  let value: unknown;
+  try {
+    value = parse(`value = ${text}`)["value"];
+  } catch {
+    return text;
+  }
+  return setting !== undefined && !v.is(setting, value) && v.is(setting, text) ? text : value;
+}
+
+/** Whether Kubernetes sets such a variable for a service: SMALTI_HTTP_PORT=tcp://… for one named `smalti-http`. */
+function isOfService(key: string, value: string): boolean {
+  if (/(^|_)port$/.test(key) && /^(tcp|udp|sctp):\/\//.test(value)) return true;
+  return /(^|_)(service_(host|port(_\w+)?)|port_\d+_(tcp|udp|sctp)(_(proto|port|addr))?)$/.test(
+    key,
+  );
+}
+
+/** Overrides settings with environment variables `SMALTI_<TABLE>_<KEY>`, e.g. SMALTI_HTTP_LISTEN. */
+export function withEnvironment(
+  input: Record<string, unknown>,
+  { environment, tables }: { readonly environment: NodeJS.ProcessEnv; readonly tables: Tables },
+): Record<string, unknown> {
+  const merged = structuredClone(input);
+  for (const [name, text] of Object.entries(environment)) {
+    const [, table = "", key = ""] =
+      /^smalti_([a-z]+)_([a-z0-9_]+)$/.exec(name.toLowerCase()) ?? [];
+    const settings = tables.get(table);
+    if (settings === undefined || text === undefined) continue;
+    if (!(key in settings) && isOfService(key, text)) continue;
+    if (!(key in settings))
+      throw new ConfigError(
+        "CONFIG_MALFORMED",
+        `the environment sets ${name}, but there is no setting ${table}.${key}`,
+      );
+    merged[table] = {
+      ...(merged[table] as object | undefined),
+      [key]: settingIn(text, settings[key]),
+    };
+  }
+  return merged;
+}

@@ -1,0 +1,22 @@
+import { readFile } from "node:fs/promises";
+import { savedText } from "../../../core/base/index.ts";
+import { ConfigError, type LoadedNetwork, parseGenesis } from "../../shared/genesis/index.ts";
+import { refuseUnreadable } from "./config.ts";
+import { refuseUnreadableGenesis } from "./readable-genesis.ts";
+
+/** Loads a genesis file with {@link parseGenesis}. */
+export async function loadGenesis(path: string): Promise<LoadedNetwork> {
+  let bytes: Uint8Array;
+  try {
+    bytes = await readFile(path);
+  } catch (error) {
+    refuseUnreadable(path, error);
+    throw new ConfigError(
+      "GENESIS_MISSING",
+      `no genesis at ${path}; copy the network's genesis.json there, or name it with --genesis`,
+    );
+  }
+  const network = parseGenesis(savedText(bytes, path), path);
+  refuseUnreadableGenesis(network, { source: path, isFounding: false });
+  return network;
+}

@@ -1,0 +1,97 @@
+import { equalBytes, Height, protocolVersions, type Result } from "../../../core/base/index.ts";
+import {
+  decodeConfiguration,
+  type EpochConfiguration,
+  encodeConfiguration,
+  lineageOf,
+  type Member,
+  type Network,
+} from "../../../core/committee/index.ts";
+import {
+  decodeLeaf,
+  decodeState,
+  encodeLeaf,
+  encodeState,
+  genesisState,
+  type LogLeaf,
+} from "../../../core/mirror/index.ts";
+import { ConfigError } from "../../shared/genesis/index.ts";
+
+/** Returns why a value does not survive being stored and read back; `undefined` if it does. */
+function roundTripFault<T>(
+  value: T,
+  encode: (value: T) => Uint8Array,
+  decode: (bytes: Uint8Array) => Result<T>,
+): string | undefined {
+  try {
+    const bytes = encode(value);
+    const read = decode(bytes);
+    if (!read.ok) return read.error.detail;
+    return equalBytes(encode(read.value), bytes) ? undefined : "a value changes when it is read";
+  } catch (error) {
+    // Encoders assert what decoders refuse.
+    return error instanceof Error ? error.message : String(error);
+  }
+}
+
+/** Returns why hosts could not read a configuration back; `undefined` if they can. */
+export function configurationFault(configuration: EpochConfiguration): string | undefined {
+  return roundTripFault(configuration, encodeConfiguration, decodeConfiguration);
+}
+
+/** Returns why hosts could not read a writer's entry back; `undefined` if they can. */
+export function memberFault(member: Member): string | undefined {
+  return configurationFault({
+    epoch: 0,
+    faults: { n: 1, f: 0, c: 0, k: 0 },
+    consensus: { algorithm: "", parameters: null },
+    members: [member],
+    administrators: [],
+    threshold: 1,
+    lengthMs: 0,
+  });
+}
+
+/**
+ * Returns the first thing that hosts derive from a genesis and could not read back, at a restart or at the end of an
+ * epoch; `undefined` if there is none.
+ */
+export function unreadablePart(network: Network): string | undefined {
+  const [{ genesis, configuration, consensus, group } = network] = lineageOf(network);
+  const { administrators, publishers, timeMs, protocol } = genesis;
+  const policy = { version: 0, administrators, publishers };
+  const state = genesisState({ policy, commit: consensus.genesisDigest, timeMs, protocol });
+  // The order's clock starts at the time of the genesis, and only advances.
+  const tsMs = timeMs + lifetimeMs;
+  const leaf: LogLeaf = { kind: "state", height: Height(1), state: group, tsMs };
+  const faults = {
+    "the writers and administrators": configurationFault(configuration),
+    "the publishers or the time": roundTripFault(state, encodeState, decodeState),
+    "the time": roundTripFault(leaf, encodeLeaf, decodeLeaf),
+  };
+  const found = Object.entries(faults).find(([, fault]) => fault !== undefined);
+  return found && `hosts could not read back ${found[0]} of this genesis (${found[1]})`;
+}
+
+/** Order time that a network must be able to run for: a century, in milliseconds. */
+const lifetimeMs = 100 * 365 * 86_400_000;
+
+/**
+ * Throws GENESIS_UNREADABLE for a genesis that hosts could not read back. At protocol version 1 it does so only while
+ * the network is being founded: earlier releases accepted such a genesis, and that of a running network cannot change.
+ */
+export function refuseUnreadableGenesis(
+  network: Network,
+  { source, isFounding }: { readonly source: string; readonly isFounding: boolean },
+): void {
+  const { protocol = protocolVersions.oldest } = network.genesis;
+  // A later version may have other limits.
+  if (protocol > protocolVersions.newest) return;
+  if (protocol === protocolVersions.oldest && !isFounding) return;
+  const fault = unreadablePart(network);
+  if (fault === undefined) return;
+  throw new ConfigError(
+    "GENESIS_UNREADABLE",
+    `${source}: ${fault}; correct that value, and give all hosts the new genesis`,
+  );
+}

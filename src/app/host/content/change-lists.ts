@@ -1,0 +1,57 @@
+import { LRUCache } from "lru-cache";
+import { type Digest, limits } from "../../../core/base/index.ts";
+import { EncodedChanges } from "../../../core/mirror/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+
+/** A list that nobody used for so long leaves the cache, milliseconds. */
+const idleMs = 60_000;
+/** A new list that takes so much memory evicts other such lists that nobody used for so many milliseconds. */
+const large = { memoryBytes: 16 * 1024 * 1024, idleMs: 3000 };
+
+/**
+ * Reads the change lists of updates for the whole host, and caches the ones used last. Publishing, fetching, execution
+ * and neighbours all ask here, so a list is read from disk and decoded once.
+ */
+export class ChangeLists {
+  readonly #blobs: BlobStore;
+  readonly #cached = new LRUCache<Digest, EncodedChanges>({
+    // The longest list always fits.
+    maxSize: limits.changeListBytesMax + 64 * 1024 * 1024,
+    sizeCalculation: ({ memoryBytes }) => memoryBytes,
+    ttl: idleMs,
+    ttlAutopurge: true,
+    updateAgeOnGet: true,
+  });
+
+  constructor(blobs: BlobStore) {
+    this.#blobs = blobs;
+  }
+
+  /** A cached list. Execution asks this way because it cannot wait. */
+  get(digest: Digest): EncodedChanges | undefined {
+    return this.#cached.get(digest);
+  }
+
+  /** Reads a list that is in the blob store. Throws a `BlobError` if it is missing or damaged there. */
+  async read(digest: Digest): Promise<EncodedChanges> {
+    const cached = this.get(digest);
+    if (cached !== undefined) return cached;
+    return this.keep(digest, new EncodedChanges(await this.#blobs.read(digest)));
+  }
+
+  /** Caches a list that is in the blob store now. Returns the cached one, which may have been decoded already. */
+  keep(digest: Digest, list: EncodedChanges): EncodedChanges {
+    const cached = this.get(digest);
+    if (cached !== undefined) return cached;
+    if (list.memoryBytes >= large.memoryBytes) this.#dropLarge();
+    this.#cached.set(digest, list);
+    return list;
+  }
+
+  #dropLarge(): void {
+    for (const [digest, { memoryBytes }] of [...this.#cached]) {
+      const isIdle = idleMs - this.#cached.getRemainingTTL(digest) >= large.idleMs;
+      if (memoryBytes >= large.memoryBytes && isIdle) this.#cached.delete(digest);
+    }
+  }
+}

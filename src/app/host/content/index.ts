@@ -1,0 +1,13 @@
+export type { PartReader } from "./arriving-blobs.ts";
+export { ChangeLists } from "./change-lists.ts";
+export { Completion } from "./completion.ts";
+export { ContentFetcher } from "./content.ts";
+export { LargeContent } from "./large-content.ts";
+export { LargeIntake } from "./large-intake.ts";
+export { LostBlobs } from "./lost-blobs.ts";
+export { missingBlobs } from "./missing-blobs.ts";
+export { Offers } from "./offers.ts";
+export { partBytes } from "./pieces.ts";
+export { Errands } from "./retrying-tasks.ts";
+export { putSpliced } from "./splice-blob.ts";
+export type { Before, Need } from "./wanted.ts";

@@ -1,0 +1,78 @@
+import { type Digest, limits } from "../../../core/base/index.ts";
+import type { ChangeList } from "../../../core/mirror/index.ts";
+
+/**
+ * Size of the parts of large blobs that are offered and requested separately, bytes. They consist of whole chunks.
+ * No request may ask for more.
+ */
+export const partBytes: number = 8 * limits.blobChunkBytes;
+/** One offer is this share of an update, in whole parts: at least one, and at most so many. */
+const share = { ofAll: 1 / 4, partsMax: 4 };
+/** If an update had more pieces than this, its large blobs are not split into parts. */
+const piecesMax = 65_536;
+
+/** The unit in which the content of an update is offered and requested: a blob, or a part of one. */
+export interface Piece {
+  readonly digest: Digest;
+  readonly size: number;
+  readonly part?: Part;
+}
+
+/** Bytes `start` to `end` (exclusive) of a large blob. Its chunks can be checked one by one. */
+export interface Part {
+  readonly blob: Parted;
+  readonly start: number;
+  readonly end: number;
+}
+
+/** A large blob that can be fetched in parts. */
+export interface Parted {
+  readonly digest: Digest;
+  readonly size: number;
+  /** Digest of the list of its chunks, according to the publisher of the update. */
+  readonly chunks: Digest;
+}
+
+/** Returns the pieces of an update, in the same order on every host. */
+export function piecesOf({ changes }: ChangeList): readonly Piece[] {
+  const blobs = new Map<Digest, { readonly size: number; readonly chunks: Digest | undefined }>();
+  for (const { leaf } of changes)
+    if (leaf?.kind === "file") blobs.set(leaf.digest, { ...leaf, chunks: leaf.chunks });
+  const parts = [...blobs.values()].reduce((sum, { size }) => sum + Math.ceil(size / partBytes), 0);
+  const pieces: Piece[] = [];
+  for (const [digest, { size, chunks }] of blobs) {
+    if (chunks === undefined || size <= partBytes || parts > piecesMax)
+      pieces.push({ digest, size });
+    else
+      for (const part of partsOf({ digest, size, chunks }))
+        pieces.push({ digest, size: part.end - part.start, part });
+  }
+  return pieces;
+}
+
+export function* partsOf(blob: Parted): Generator<Part> {
+  for (let start = 0; start < blob.size; start += partBytes)
+    yield { blob, start, end: Math.min(blob.size, start + partBytes) };
+}
+
+/** Returns what a piece counts for in an offer, in bytes. Tiny ones take time by their number. */
+export function weightOf({ size }: Piece): number {
+  return Math.max(size, 4096);
+}
+
+/** Returns the weight of an update that one host offers to another at a time, which gets the rest from others. */
+export function shareOf(pieces: readonly Piece[]): number {
+  const all = pieces.reduce((sum, piece) => sum + weightOf(piece), 0);
+  return (
+    partBytes * Math.max(1, Math.min(share.partsMax, Math.floor((share.ofAll * all) / partBytes)))
+  );
+}
+
+/** Whether the bit of a piece is set. The first piece has the lowest bit of the first byte. */
+export function hasBit(bits: Uint8Array, piece: number): boolean {
+  return (((bits[piece >> 3] ?? 0) >> (piece & 7)) & 1) === 1;
+}
+
+export function setBit(bits: Uint8Array, piece: number): void {
+  bits[piece >> 3] = (bits[piece >> 3] ?? 0) | (1 << (piece & 7));
+}

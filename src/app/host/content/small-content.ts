@@ -1,0 +1,70 @@
+import type { Digest } from "../../../core/base/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import { askBulk, groupsOf, type Reach } from "../../shared/http/index.ts";
+import { checkSize, isOwnFault, type Patience, paceOf } from "./wanted.ts";
+
+const bulkCount = 512;
+const bulkParallel = 3;
+const storeBatchBytes = 4 * 1024 * 1024;
+
+interface SmallFetch extends Patience {
+  readonly missing: Map<Digest, number>;
+}
+
+/** Fetches small blobs, many in one request. */
+export class SmallContent {
+  readonly #blobs: BlobStore;
+  readonly #onBytes: (source: string, bytes: number) => void;
+  readonly #reach: Reach | undefined;
+
+  constructor(options: {
+    readonly blobs: BlobStore;
+    readonly onBytes: (source: string, bytes: number) => void;
+    readonly reach: Reach | undefined;
+  }) {
+    this.#reach = options.reach;
+    this.#blobs = options.blobs;
+    this.#onBytes = options.onBytes;
+  }
+
+  /** Fetches `wanted` blobs from a source. Removes from `missing` those that are durable now. */
+  async fetch(source: string, wanted: readonly Digest[], fetch: SmallFetch): Promise<void> {
+    const groups = groupsOf(wanted, bulkCount);
+    const work = async (): Promise<void> => {
+      for (const group of groups) await this.#fetchGroup(source, group, fetch);
+    };
+    const ended = await Promise.allSettled(Array.from({ length: bulkParallel }, work));
+    const failures = ended.flatMap((one) => (one.status === "rejected" ? [one.reason] : []));
+    if (failures.length > 0) throw failures.find(isOwnFault) ?? failures[0];
+  }
+
+  async #fetchGroup(
+    source: string,
+    digests: ReadonlySet<Digest>,
+    { missing, ...patience }: SmallFetch,
+  ): Promise<void> {
+    let batch: { digest: Digest; bytes: Uint8Array }[] = [];
+    let bytes = 0;
+    const store = async (): Promise<void> => {
+      const whole = batch;
+      [batch, bytes] = [[], 0];
+      await this.#blobs.putSmall(whole);
+      for (const { digest, bytes: content } of whole) {
+        checkSize(digest, content.length, missing.get(digest) ?? content.length);
+        missing.delete(digest);
+      }
+    };
+    const asked = { ...patience, pace: paceOf(patience, "short"), reach: this.#reach };
+    try {
+      for await (const item of askBulk(source, "blobs", digests, asked)) {
+        batch.push(item);
+        bytes += item.bytes.length;
+        this.#onBytes(source, item.bytes.length);
+        if (bytes >= storeBatchBytes) await store();
+      }
+    } finally {
+      // Also what a source sent before it failed: on a slow line, no answer may ever be complete.
+      if (batch.length > 0) await store();
+    }
+  }
+}

@@ -1,0 +1,130 @@
+import type { FastifyInstance, FastifyRequest } from "fastify";
+import { type Digest, isDigest, limits, toBase64 } from "../../../../core/base/index.ts";
+import { bulkHead } from "../../../shared/http/index.ts";
+import { refuseCode } from "../answers.ts";
+import { sendBlob } from "../files/send-blob.ts";
+import { clientOf } from "../limits/fair-share.ts";
+import { sendMany } from "../limits/large-answers.ts";
+import { ChunkLists } from "./chunk-lists.ts";
+import type { GatewayHost } from "./host-api.ts";
+
+/** Serves content and directory nodes by digest, one by one and many at once. */
+export function blobRoutes(server: FastifyInstance, now: () => GatewayHost): void {
+  const chunkLists = new ChunkLists();
+  server.route({
+    method: ["GET", "HEAD"],
+    url: "/.smalti/blob/sha256/:digest",
+    handler: async (request, reply) => {
+      const { digest } = request.params as { digest: string };
+      const size = isDigest(digest) ? now().blobs.size(digest) : undefined;
+      if (!isDigest(digest) || size === undefined)
+        return refuseCode(reply, "NOT_FOUND", "no such blob here");
+      reply.header("etag", `"${digest}"`).header("accept-ranges", "bytes");
+      reply
+        .header("cache-control", "public, max-age=31536000, immutable")
+        .type("application/octet-stream");
+      return sendBlob({ host: now(), request, reply }, { digest, size });
+    },
+  });
+  server.get("/.smalti/v1/blobs/:digest/sums", async (request, reply) => {
+    const { digest } = request.params as { digest: string };
+    const size = isDigest(digest) ? now().blobs.size(digest) : undefined;
+    const found = isDigest(digest) ? await now().blobs.sums(digest) : undefined;
+    if (found === undefined || size === undefined)
+      return refuseCode(reply, "NOT_FOUND", "no such large blob here");
+    const { chunkBytes, sums } = found;
+    const splice = isDigest(digest) ? now().blobs.spliceOf?.(digest) : undefined;
+    return reply
+      .header("cache-control", "no-store")
+      .send({ size, chunkBytes, sums: toBase64(sums), splice });
+  });
+  server.get("/.smalti/v1/blobs/:digest/chunks", async (request, reply) => {
+    const { digest } = request.params as { digest: string };
+    // The list of an arriving blob is only a publisher's word.
+    const isStored = isDigest(digest) && now().blobs.has(digest);
+    const client = clientOf(request);
+    const list = isDigest(digest)
+      ? await chunksOf(now(), chunkLists, { digest, client })
+      : undefined;
+    if (list === undefined)
+      return refuseCode(reply, "NOT_FOUND", "no blob of several chunks has that digest here");
+    return reply
+      .header("cache-control", isStored ? "public, max-age=31536000, immutable" : "no-store")
+      .type("application/octet-stream")
+      .send(Buffer.from(list));
+  });
+  server.post("/.smalti/v1/blobs", async (request, reply) => {
+    const digests = digestsOf(request);
+    if (digests === undefined)
+      return refuseCode(reply, "BAD_REQUEST", `digests: up to ${limits.bulkDigestsMax} digests`);
+    reply.type("application/octet-stream");
+    return sendMany(request, reply, bulkBlobs(now(), digests));
+  });
+  server.post("/.smalti/v1/nodes", async (request, reply) => {
+    const digests = digestsOf(request);
+    if (digests === undefined)
+      return refuseCode(reply, "BAD_REQUEST", `digests: up to ${limits.bulkDigestsMax} digests`);
+    reply.type("application/octet-stream");
+    return sendMany(request, reply, bulkNodes(now(), digests));
+  });
+}
+
+function digestsOf(request: FastifyRequest): readonly Digest[] | undefined {
+  const { digests } = (request.body ?? {}) as { digests?: unknown };
+  if (!Array.isArray(digests) || digests.length > limits.bulkDigestsMax || !digests.every(isDigest))
+    return undefined;
+  return digests as Digest[];
+}
+
+/** Returns the digests of a blob's chunks, whether the blob is stored or still arriving. */
+async function chunksOf(
+  host: GatewayHost,
+  lists: ChunkLists,
+  { digest, client }: { readonly digest: Digest; readonly client: string },
+): Promise<Uint8Array | undefined> {
+  const size = host.blobs.size(digest);
+  const known = host.neighbours.chunksOf(digest);
+  if (size === undefined || known !== undefined) return known;
+  return size > limits.blobChunkBytes ? lists.of(host.blobs, { digest, size }, client) : undefined;
+}
+
+/** Yields the stored nodes among `digests`, each once, up to `bulkBytesMax`, at the pace of the client. */
+function* bulkNodes(host: GatewayHost, digests: readonly Digest[]): Generator<Buffer> {
+  let [bytes, parts, partBytes] = [0, [] as Uint8Array[], 0];
+  for (const digest of new Set(digests)) {
+    const node = host.archive.nodes(digest);
+    if (node === undefined) continue;
+    bytes += node.length;
+    if (bytes > limits.bulkBytesMax) break;
+    parts.push(bulkHead(digest, node.length), node);
+    partBytes += node.length;
+    if (partBytes < limits.blobChunkBytes) continue;
+    yield Buffer.concat(parts);
+    [parts, partBytes] = [[], 0];
+  }
+  if (parts.length > 0) yield Buffer.concat(parts);
+}
+
+/** Yields the stored small blobs among `digests`, up to `bulkBytesMax`, in pieces that are worth a write. */
+async function* bulkBlobs(host: GatewayHost, digests: readonly Digest[]): AsyncGenerator<Buffer> {
+  let pending: Uint8Array[] = [];
+  let pendingBytes = 0;
+  for await (const { digest, bytes } of host.blobs.readMany(withinBulk(host, digests))) {
+    pending.push(bulkHead(digest, bytes.length), bytes);
+    pendingBytes += bytes.length;
+    if (pendingBytes < limits.blobChunkBytes) continue;
+    yield Buffer.concat(pending);
+    pending = [];
+    pendingBytes = 0;
+  }
+  if (pending.length > 0) yield Buffer.concat(pending);
+}
+
+/** Returns the digests of the blobs that fit one answer. */
+function withinBulk(host: GatewayHost, digests: readonly Digest[]): Digest[] {
+  let bytes = 0;
+  return [...new Set(digests)].filter((digest) => {
+    bytes += host.blobs.size(digest) ?? 0;
+    return bytes <= limits.bulkBytesMax;
+  });
+}

@@ -1,0 +1,104 @@
+import type { FastifyRequest } from "fastify";
+import { lookup } from "mrmime";
+import { fromHex, toBase64 } from "../../../../core/base/index.ts";
+import type { Leaf } from "../../../../core/mirror/index.ts";
+import { referenceTo } from "../references.ts";
+import { ociTree } from "./oci.ts";
+import type { Place } from "./places.ts";
+import type { TreeHost } from "./tree-host.ts";
+
+export type File = Extract<Leaf, { kind: "file" }>;
+
+/**
+ * Returns Memento headers (RFC 7089) for a decoded path. A past height gets its time and the URL of the newest state.
+ * The newest state gets a `Vary` header, because clients may request it for another time.
+ */
+export function timeHeaders(
+  { isPinned, record, tree }: Place,
+  { path, rawPath, host }: { path: string; rawPath: string; host: Pick<TreeHost, "external"> },
+): Readonly<Record<string, string>> {
+  if (tree === ociTree) return {};
+  if (!isPinned) return { vary: "accept-datetime" };
+  const original = urlPath(path.split("/").slice(2)) || "/";
+  return {
+    "memento-datetime": new Date(record.tsMs).toUTCString(),
+    link: `<${referenceTo(original, { from: rawPath, host })}>; rel=original`,
+  };
+}
+
+/** Writes names as the path of a URL, each after a slash. */
+export function urlPath(names: readonly string[]): string {
+  return names.map((name) => `/${encodeURIComponent(name).replaceAll("%40", "@")}`).join("");
+}
+
+export function cacheFor(place: Place): string {
+  return place.isForEver ? "public, max-age=31536000, immutable" : "no-cache";
+}
+
+/** Media types that an `index.json` may have: listings for pip (PEP 691), packuments for npm. */
+export const jsonTypes = [
+  "application/vnd.pypi.simple.v1+json",
+  "application/vnd.npm.install-v1+json",
+  "application/json",
+];
+
+/** Returns the `Accept` header if it names JSON, else an empty string. It is part of the key of cached answers. */
+export function wishOf(request: FastifyRequest): string {
+  const { accept = "" } = request.headers;
+  return accept.includes("json") ? accept : "";
+}
+
+/**
+ * Content security policy for pages of a tree. They may run scripts, but in an origin of their own, apart from this
+ * host and from one another.
+ */
+const apart = "sandbox allow-scripts allow-forms allow-popups allow-downloads";
+
+function mimeOf(name: string): string | undefined {
+  // For a name such as `constructor`, the library returns a property that its table inherits.
+  const type: unknown = lookup(name);
+  return typeof type === "string" ? type : undefined;
+}
+
+function isActive(name: string): boolean {
+  return /(html|svg|xml)/.test(mimeOf(name) ?? "");
+}
+
+/**
+ * Returns the media type for a file name. Plain text counts as UTF-8, as nearly all of it is. Other types declare their
+ * encoding themselves.
+ */
+function typeOf(name: string): string {
+  const type = mimeOf(name) ?? "application/octet-stream";
+  return /^text\/(plain|markdown|csv)$/.test(type) ? `${type}; charset=utf-8` : type;
+}
+
+export function headersOf(
+  host: TreeHost,
+  place: Place,
+  file: File,
+): Readonly<Record<string, string>> {
+  const name = place.names.at(-1) ?? "";
+  const paths = new Set([...place.via, place.names.join("/")]);
+  const stamps = [...paths].map(
+    (path) => host.archive.changedMs(place.tree, path, place.record.height) ?? 0,
+  );
+  const changedMs = Math.max(...stamps);
+  const lastModified =
+    changedMs === 0 ? {} : { "last-modified": new Date(changedMs).toUTCString() };
+  return {
+    "smalti-height": String(place.record.height),
+    etag: `"${file.digest}"`,
+    "repr-digest": `sha-256=:${toBase64(fromHex(file.digest))}:`,
+    "accept-ranges": "bytes",
+    "cache-control": cacheFor(place),
+    ...(isActive(name) ? { "content-security-policy": apart } : {}),
+    "content-type": typeOf(name),
+    ...lastModified,
+  };
+}
+
+/** Caps `Last-Modified` at this host's time (RFC 9110 §8.8.2.1), because the order's clock may be ahead. */
+export function notAfterNow(changed: string): string {
+  return Date.parse(changed) > Date.now() ? new Date().toUTCString() : changed;
+}

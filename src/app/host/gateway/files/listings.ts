@@ -1,0 +1,102 @@
+import { compareText, type Digest, type Steps } from "../../../../core/base/index.ts";
+import type { DirectoryStore, NamedEntry } from "../../../../core/mirror/index.ts";
+import { FairLimiter, runInSlices } from "../../../shared/async/index.ts";
+
+/** Entries of all cached listings, and entries of one page. */
+const keptMax = 500_000;
+export const pageEntriesMax = 10_000;
+/** Cost of a comparison, in the units of {@link Steps}. */
+const nameWork = 1 / 16;
+/** Listings up to this length are cheap to make and not cached. */
+const shortMax = 1000;
+
+export interface ListingPage {
+  readonly entries: readonly NamedEntry[];
+  readonly total: number;
+  /** The last name on this page, if more entries follow. */
+  readonly more: string | undefined;
+}
+
+/** Where a page of a listing starts, what its names must contain, and the client that the work is charged to. */
+export interface PageQuery {
+  readonly after?: string;
+  readonly find?: string;
+  readonly client?: string;
+}
+
+/** Lists directories in name order, page by page. Caches long listings by digest, so they are never stale. */
+export class Listings {
+  /**
+   * Bound: `keptMax` (500 000) entries of finished listings, then cleared; one unfinished listing per waiting request.
+   */
+  readonly #made = new Map<Digest, Promise<readonly NamedEntry[]>>();
+  /** One at a time, because each takes memory in proportion to its directory. */
+  readonly #making = new FairLimiter(1);
+  /** One at a time, because each takes a time slice in every iteration of the event loop. */
+  readonly #searching = new FairLimiter(1);
+  #kept = 0;
+
+  /**
+   * Returns the page of entries whose names sort after `after`, and contain `find` in any case. Throws as
+   * `DirectoryStore.list`.
+   */
+  async page(
+    directories: DirectoryStore,
+    root: Digest | undefined,
+    { after = "", find = "", client = "" }: PageQuery = {},
+  ): Promise<ListingPage> {
+    const all = root === undefined ? [] : await this.#of(directories, root, client);
+    const search = (): Promise<NamedEntry[]> => runInSlices(containing(all, find));
+    const fitting = find === "" ? all : await this.#searching.run(client, search);
+    const first = after === "" ? 0 : firstBehind(fitting, after);
+    const entries = fitting.slice(first, first + pageEntriesMax);
+    const isLast = first + entries.length >= fitting.length;
+    return { entries, total: all.length, more: isLast ? undefined : entries.at(-1)?.name };
+  }
+
+  async #of(
+    directories: DirectoryStore,
+    root: Digest,
+    client: string,
+  ): Promise<readonly NamedEntry[]> {
+    const known = this.#made.get(root);
+    if (known !== undefined) return known;
+    if (directories.count(root) <= shortMax) return directories.list(root);
+    const made = this.#making.run(client, () => runInSlices(directories.listing(root)));
+    this.#made.set(root, made);
+    made.then(
+      ({ length }) => this.#keep(length),
+      // The next request tries again.
+      () => this.#made.delete(root),
+    );
+    return made;
+  }
+
+  #keep(entries: number): void {
+    this.#kept += entries;
+    if (this.#kept <= keptMax) return;
+    this.#made.clear();
+    this.#kept = 0;
+  }
+}
+
+function* containing(entries: readonly NamedEntry[], text: string): Steps<NamedEntry[]> {
+  const wanted = text.toLowerCase();
+  const found: NamedEntry[] = [];
+  for (const entry of entries) {
+    if (entry.name.toLowerCase().includes(wanted)) found.push(entry);
+    yield nameWork;
+  }
+  return found;
+}
+
+/** Returns the index of the first entry whose name sorts after `after`. */
+function firstBehind(entries: readonly NamedEntry[], after: string): number {
+  let [low, high] = [0, entries.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (compareText(entries[middle]?.name ?? "", after) <= 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

@@ -1,0 +1,81 @@
+import type { FastifyReply } from "fastify";
+import type { Digest } from "../../../../core/base/index.ts";
+import type { Refusal } from "../refuse.ts";
+import type { TreeHost } from "./tree-host.ts";
+
+/** Largest manifest that is read, in bytes. Registries need not accept larger ones (OCI distribution specification). */
+const manifestBytesMax = 4 * 1024 * 1024;
+const mediaType = /^application\/[a-z0-9.+-]{1,100}$/;
+
+/** The tree that OCI clients use as a registry. */
+export const ociTree = "v2";
+
+/** Error codes of the OCI distribution specification, by the kind of resource. */
+const ociCodes: readonly (readonly [string, string])[] = [
+  ["manifests", "MANIFEST_UNKNOWN"],
+  ["blobs", "BLOB_UNKNOWN"],
+];
+
+/** Refuses a request in the format of the OCI distribution specification. */
+export function refuseOci(
+  reply: FastifyReply,
+  { status, message }: Refusal,
+  names: readonly string[],
+): FastifyReply {
+  const [, code = "NAME_UNKNOWN"] = ociCodes.find(([kind]) => names.at(-2) === kind) ?? [];
+  return reply
+    .code(status)
+    .header("cache-control", "no-store")
+    .type("application/json")
+    .send({ errors: [{ code, message, detail: names.join("/") }] });
+}
+
+/** Whether a path is that of a registry's manifest: `v2/NAME/manifests/REFERENCE`. */
+export function isManifest(tree: string, names: readonly string[]): boolean {
+  return tree === ociTree && names.length >= 3 && names.at(-2) === "manifests";
+}
+
+/** Returns the media type that a manifest declares, or the one that registries assume if it declares none. */
+function typeOf(manifest: object): string | undefined {
+  const said = "mediaType" in manifest ? manifest.mediaType : undefined;
+  if (said !== undefined)
+    return typeof said === "string" && mediaType.test(said) ? said : undefined;
+  const isDocker = refersToDocker(manifest);
+  if ("manifests" in manifest)
+    return isDocker
+      ? "application/vnd.docker.distribution.manifest.list.v2+json"
+      : "application/vnd.oci.image.index.v1+json";
+  if ("config" in manifest)
+    return isDocker
+      ? "application/vnd.docker.distribution.manifest.v2+json"
+      : "application/vnd.oci.image.manifest.v1+json";
+  return "signatures" in manifest
+    ? "application/vnd.docker.distribution.manifest.v1+prettyjws"
+    : undefined;
+}
+
+/** Whether a manifest without a type is one of Docker's own, which only the types of its parts tell. */
+function refersToDocker(manifest: object): boolean {
+  const { config, manifests } = manifest as { config?: unknown; manifests?: unknown };
+  const part: unknown = config ?? (Array.isArray(manifests) ? manifests[0] : undefined);
+  const { mediaType: type } = (part ?? {}) as { mediaType?: unknown };
+  return typeof type === "string" && type.startsWith("application/vnd.docker.");
+}
+
+/** Returns the headers by which OCI clients recognise a manifest: its digest, and the media type in it. */
+export async function manifestHeaders(
+  host: TreeHost,
+  { digest, size }: { readonly digest: Digest; readonly size: number },
+): Promise<Readonly<Record<string, string>>> {
+  const known = { "docker-content-digest": `sha256:${digest}` };
+  if (size > manifestBytesMax || !host.blobs.has(digest)) return known;
+  try {
+    const pieces: Uint8Array[] = [];
+    for await (const piece of host.blobs.stream(digest, 0, size)) pieces.push(piece);
+    const type = typeOf(JSON.parse(Buffer.concat(pieces).toString()) as object);
+    return type === undefined ? known : { ...known, "content-type": type };
+  } catch {
+    // A read error is answered when the bytes are sent.
+    return known;
+  }
+}

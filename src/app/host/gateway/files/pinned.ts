@@ -1,0 +1,108 @@
+import { limits } from "../../../../core/base/index.ts";
+import type { PinnedTrees } from "../../store/index.ts";
+import type { Refusal } from "../refuse.ts";
+import type { TreeHost } from "./tree-host.ts";
+
+/** The tree whose files name heights: `snapshots/NAME` holds a height in decimal digits. */
+export const snapshotsTree = "snapshots";
+
+const date = /^\d{4}-\d{2}-\d{2}(?:T\d{2}:\d{2}(?::\d{2})?Z?)?$/;
+
+/** What follows the `@` in the first segment of a URL. */
+type Pin =
+  | { readonly kind: "height"; readonly height: number }
+  /** POSIX milliseconds. */
+  | { readonly kind: "time"; readonly tsMs: number }
+  | { readonly kind: "name"; readonly name: string };
+
+/** Parses `17`, `2026-11-20T12:00Z`, `2026-11-20` (midnight UTC) or `release-3`. Else returns `undefined`. */
+function readPin(text: string): Pin | undefined {
+  if (/^\d{1,15}$/.test(text)) return { kind: "height", height: Number(text) };
+  if (date.test(text)) {
+    const tsMs = Date.parse(text.includes("T") && !text.endsWith("Z") ? `${text}Z` : text);
+    return Number.isNaN(tsMs) ? undefined : { kind: "time", tsMs };
+  }
+  return /^[A-Za-z][\w.-]{0,62}$/.test(text) ? { kind: "name", name: text } : undefined;
+}
+
+/** Splits `/@PIN/rest`. Returns `undefined` for a URL without a pin. */
+function pinOf(path: string): { readonly pin: Pin | undefined; readonly rest: string } | undefined {
+  const [, text, rest] = /^\/@([^/]+)(\/.*)?$/.exec(path) ?? [];
+  return text === undefined ? undefined : { pin: readPin(text), rest: rest ?? "/" };
+}
+
+/**
+ * Returns the newest of the heights `1…newest` at or before a time, or 0 if all are later. `at` returns the order time
+ * of a height in POSIX milliseconds.
+ */
+export function heightAt(tsMs: number, newest: number, at: (height: number) => number): number {
+  let [low, high] = [0, newest];
+  while (low < high) {
+    const middle = Math.ceil((low + high) / 2);
+    if (at(middle) <= tsMs) low = middle;
+    else high = middle - 1;
+  }
+  return low;
+}
+
+/** Returns the height that `snapshots/NAME` holds in the newest state, or `undefined` if there is no such file. */
+async function namedHeight(
+  host: TreeHost,
+  newest: PinnedTrees,
+  name: string,
+): Promise<number | undefined> {
+  const entry = host.archive.entry(newest, snapshotsTree, [name]);
+  if (entry?.kind !== "file" || entry.size > limits.nameBytesMax) return undefined;
+  const pieces: Uint8Array[] = [];
+  for await (const piece of host.blobs.stream(entry.digest, 0, entry.size)) pieces.push(piece);
+  const text = Buffer.concat(pieces).toString().trim();
+  return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
+}
+
+/** The trees at the height that a URL pins, and the rest of its path. */
+interface PinnedState {
+  readonly record: PinnedTrees;
+  readonly rest: string;
+  /** Whether the pin names the same height for ever. */
+  readonly isForEver: boolean;
+  /** Whether the pin names a register, which may change without a new height. */
+  readonly isMoving: boolean;
+}
+
+/** Returns the state that a URL pins with `/@…`, or `undefined` if it asks for the newest one. */
+export async function pinnedState(
+  host: TreeHost,
+  path: string,
+): Promise<PinnedState | Refusal | undefined> {
+  const pinned = pinOf(path);
+  if (pinned === undefined) return undefined;
+  const { pin, rest } = pinned;
+  const followed = pin?.kind === "name" ? await host.named?.(pin.name) : undefined;
+  const found = followed ?? (pin === undefined ? undefined : await heightOf(host, pin));
+  if (found === undefined || found === 0)
+    return {
+      status: 404,
+      code: "NO_SUCH_HEIGHT",
+      message: "no height matches this number, time or name",
+    };
+  if (found > host.servedHeight)
+    return {
+      status: 404,
+      code: "NOT_YET",
+      message: `height ${found} is not served here; the newest is ${host.servedHeight}`,
+    };
+  await host.pin?.(found);
+  const record = host.archive.height(found);
+  if (record === undefined)
+    return { status: 404, code: "NO_SUCH_HEIGHT", message: `no height ${found}` };
+  const isPast = pin?.kind === "time" && found < host.servedHeight;
+  const isForEver = pin?.kind === "height" || isPast;
+  return { record, rest, isForEver, isMoving: followed !== undefined };
+}
+
+async function heightOf(host: TreeHost, pin: Pin): Promise<number | undefined> {
+  if (pin.kind === "height") return pin.height;
+  if (pin.kind === "time") return host.heightAt(pin.tsMs);
+  const newest = host.archive.height(host.servedHeight);
+  return newest && namedHeight(host, newest, pin.name);
+}

@@ -1,0 +1,152 @@
+import type { FastifyReply, FastifyRequest } from "fastify";
+import rangeParser from "range-parser";
+import { type Digest, limits } from "../../../../core/base/index.ts";
+import { enterFlow, refuseFlow } from "../limits/large-answers.ts";
+import { type Flow, outflow } from "../limits/outflow.ts";
+import { refuse } from "../refuse.ts";
+import { type Piece, sendLent } from "./stream-response.ts";
+import type { TreeExchange, TreeHost } from "./tree-host.ts";
+
+/** Whether the file is still the one of which the client has a part. */
+function isSame(condition: string | string[] | undefined, reply: FastifyReply): boolean {
+  return (
+    condition === undefined ||
+    condition === reply.getHeader("etag") ||
+    condition === reply.getHeader("last-modified")
+  );
+}
+
+/** Returns the requested byte range, `undefined` for the whole file, or `"unsatisfiable"` for a range past its end. */
+function rangeOf(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  size: number,
+): { start: number; end: number } | "unsatisfiable" | undefined {
+  const { range } = request.headers;
+  if (range === undefined || request.method !== "GET") return undefined;
+  if (!isSame(request.headers["if-range"], reply)) return undefined;
+  // Clients that always ask for a range from the beginning expect an empty file, not an error.
+  if (size === 0 && /^\s*bytes\s*=\s*(0+-|-)/i.test(range)) return undefined;
+  // An unknown range unit is ignored, whatever the size (RFC 9110 §14.2).
+  if (!/^\s*bytes\s*=/i.test(range)) return undefined;
+  const suffix = /^bytes=-(\d{1,15})$/.exec(range);
+  // A suffix longer than the file means the whole file (RFC 9110 §14.1.2). The parser calls it unsatisfiable.
+  if (suffix !== null && size > 0 && Number(suffix[1]) >= size) return { start: 0, end: size };
+  const ranges = rangeParser(size, range);
+  if (ranges === -1) return "unsatisfiable";
+  // Several ranges, or an invalid one: RFC 9110 §14.2 allows an answer with the whole file.
+  if (ranges === -2 || ranges.type !== "bytes" || ranges.length !== 1) return undefined;
+  const [only] = ranges;
+  return only === undefined ? undefined : { start: only.start, end: only.end + 1 };
+}
+
+/** Sends a blob or a range of it. The store verifies each piece when it reads it. */
+export async function sendBlob(
+  exchange: TreeExchange & {
+    readonly host: TreeHost;
+    /** Gets the bytes if a whole small blob is sent. */
+    readonly keep?: (body: Buffer) => void;
+  },
+  blob: { readonly digest: Digest; readonly size: number },
+  height?: number,
+): Promise<FastifyReply> {
+  const { host, request, reply } = exchange;
+  if (!host.blobs.has(blob.digest)) return refuseMissing(exchange, blob, height);
+  const range = rangeOf(request, reply, blob.size);
+  if (range === "unsatisfiable") {
+    reply.removeHeader("etag").removeHeader("repr-digest").removeHeader("last-modified");
+    reply.header("content-range", `bytes */${blob.size}`);
+    return refuse(reply, 416, "RANGE_NOT_SATISFIABLE", `the file has ${blob.size} bytes`);
+  }
+  const { start, end } = range ?? { start: 0, end: blob.size };
+  if (range !== undefined)
+    reply.code(206).header("content-range", `bytes ${start}-${end - 1}/${blob.size}`);
+  reply.header("content-length", end - start);
+  if (request.method === "HEAD") return reply.send();
+  try {
+    if (blob.size > limits.packedBlobBytesMax)
+      return await sendLarge(exchange, ({ stretchBytes, isAhead }) =>
+        host.blobs.lend(blob.digest, { start, end, stretchBytes, isAhead }),
+      );
+    const pieces = host.blobs.stream(blob.digest, start, end);
+    const parts: Uint8Array[] = [];
+    for await (const piece of pieces) parts.push(piece);
+    const [only] = parts;
+    // A single piece is sent without a copy.
+    const isOne = parts.length === 1 && only !== undefined;
+    const body = isOne ? asBuffer(only) : Buffer.concat(parts);
+    if (range === undefined) exchange.keep?.(body);
+    return reply.send(body);
+  } catch (error) {
+    return refuseContent(exchange, blob, error);
+  }
+}
+
+async function sendLarge(
+  exchange: TreeExchange & { readonly host: TreeHost },
+  piecesOf: (flow: Flow) => AsyncGenerator<Uint8Array>,
+): Promise<FastifyReply> {
+  const { request, reply } = exchange;
+  const flow = enterFlow(request, reply);
+  if (flow === undefined) return refuseFlow(reply);
+  try {
+    const pieces = piecesOf(flow);
+    const next = (): Promise<Piece> => pieces.next();
+    // Only disk reads take turns. A slow server would hold up the other answers.
+    const isFromDisk = exchange.host.bring === undefined;
+    const inTurn = isFromDisk ? (): Promise<Piece> => outflow.reading(next) : next;
+    return await sendLent(reply, { next: inTurn, leave: () => pieces.return(undefined) }, flow);
+  } finally {
+    flow.leave();
+  }
+}
+
+/** Answers 410 if `height` is not kept any more. Otherwise fetches the missing blob again and answers 503. */
+function refuseMissing(
+  { host, reply }: TreeExchange & { readonly host: TreeHost },
+  blob: { readonly digest: Digest; readonly size: number },
+  height: number | undefined,
+): FastifyReply {
+  reply.removeHeader("etag").removeHeader("repr-digest").removeHeader("last-modified");
+  if (height !== undefined && host.keeps?.(height) === false)
+    return refuse(
+      reply,
+      410,
+      "NOT_KEPT",
+      `this host no longer keeps the content of height ${height}; another mirror may`,
+    );
+  host.wantBlob(blob);
+  return refuse(
+    reply.header("retry-after", "1"),
+    503,
+    "BLOB_MISSING",
+    "the content is being fetched from a neighbour; try again, or another mirror",
+  );
+}
+
+function refuseContent(
+  { host, reply }: TreeExchange & { readonly host: TreeHost },
+  blob: { readonly digest: Digest; readonly size: number },
+  error: unknown,
+): FastifyReply {
+  host.wantBlob(blob);
+  reply
+    .removeHeader("content-length")
+    .removeHeader("content-range")
+    .removeHeader("etag")
+    .removeHeader("last-modified")
+    .removeHeader("repr-digest");
+  const reason = error instanceof Error ? error.message : String(error);
+  const told = host.refusal?.(error);
+  if (told !== undefined) return refuse(reply, told.status, told.code, reason);
+  return refuse(
+    reply,
+    503,
+    "BLOB_CORRUPT",
+    `the disk damaged this content; it is being fetched again (${reason})`,
+  );
+}
+
+function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}

@@ -1,0 +1,58 @@
+import type { FastifyReply, FastifyRequest } from "fastify";
+import type { Digest } from "../../../../core/base/index.ts";
+import type { MissingNodeError } from "../../../../core/mirror/index.ts";
+import type { BlobStore } from "../../../../io/ports/index.ts";
+import type { Archive, PinnedTrees } from "../../store/index.ts";
+
+/** Source of the trees served over HTTP: a host that stores them, or a proxy that fetches and verifies them. */
+export interface TreeHost {
+  /** Newest height that is served. */
+  readonly servedHeight: number;
+  readonly archive: Pick<Archive, "directories" | "entry" | "descend" | "changedMs"> & {
+    height(height: number): PinnedTrees | undefined;
+  };
+  readonly blobs: Pick<BlobStore, "has" | "stream" | "lend">;
+  status(): { readonly moniker: string };
+  /** Fetches a blob again that a client requested and the disk lost. */
+  wantBlob(blob: { readonly digest: Digest; readonly size: number }): void;
+  /** Fetches a missing directory node, so that the request can be retried. Absent on a host that stores all of them. */
+  readonly bring?: (missing: MissingNodeError, request: FastifyRequest) => Promise<void>;
+  /** Fetches the trees of a past height. Absent on a host that stores all of them. */
+  readonly pin?: (height: number) => Promise<void>;
+  /** Returns the newest height at or before a time in POSIX milliseconds, or 0 if there is none. */
+  heightAt(tsMs: number): Promise<number> | number;
+  /** Returns the height that the register of this name holds. `undefined` if it holds none, or URLs may not use it. */
+  readonly named?: (name: string) => Promise<number | undefined>;
+  /** Returns a trace file, like those of Debian's mirrors. */
+  readonly trace?: () => string;
+  /** Base URL under which clients reach the host. Without it, the `Host` header of a request counts. */
+  readonly external?: string | undefined;
+  /** Whether the content of a height is still kept here. Absent where all of it is. */
+  readonly keeps?: (height: number) => boolean;
+  /**
+   * Returns base URLs of mirrors that hold a path which this host does not mirror. `undefined` if this host mirrors it.
+   */
+  readonly elsewhere?: (tree: string, path: string) => readonly string[] | undefined;
+  /** Returns the base URLs of all mirrors without a known problem. */
+  readonly duplicates?: () => readonly string[];
+  /** Maps a read error to the answer for the client. Without one, the content counts as damaged on the disk. */
+  readonly refusal?: (
+    error: unknown,
+  ) => { readonly status: number; readonly code: string } | undefined;
+}
+
+/** A request for a path in a tree. */
+export interface TreeExchange {
+  readonly request: FastifyRequest;
+  readonly reply: FastifyReply;
+}
+
+/** Signs the answer to a request for a file, if the client asked for a signature. */
+export type AnswerSigner = (
+  exchange: TreeExchange,
+  answer: {
+    readonly status: number;
+    readonly height: number;
+    readonly content: Digest | undefined;
+  },
+) => Promise<void>;

@@ -1,0 +1,42 @@
+export { answer, bodyOf, isLoopback, natural, refuseCode } from "./answers.ts";
+export type {
+  ConvictionRow,
+  EvidenceRow,
+  MirrorRow,
+  OpinionRow,
+  OpinionsReport,
+} from "./api/accountability-report.ts";
+export { blobRoutes } from "./api/blob-routes.ts";
+export type { EpochReport, ProtocolStatus } from "./api/epoch-report.ts";
+export { eventsRoute } from "./api/events-route.ts";
+export type {
+  AppendedRecord,
+  FilePlace,
+  FollowedSoFar,
+  GatewayHost,
+  HostStatus,
+  NamedFile,
+  NeighbourReport,
+  PendingReport,
+  PossessionQuestion,
+  RegisterReport,
+  UnapprovedRow,
+  WitnessReport,
+} from "./api/host-api.ts";
+export { hostRoutes } from "./api/host-routes.ts";
+export { logRoutes } from "./api/log-routes.ts";
+export { messageRoutes } from "./api/message-routes.ts";
+export { skipRoute } from "./api/skip-route.ts";
+export type { PlanRow, SplitsReport } from "./api/split-report.ts";
+export { signAnswer } from "./files/answer-receipt.ts";
+export { heightAt, snapshotsTree } from "./files/pinned.ts";
+export { sendThroughBuffer } from "./files/stream-response.ts";
+export type { TreeHost } from "./files/tree-host.ts";
+export { treeRoutes } from "./files/tree-routes.ts";
+export { clientOf, runFairly } from "./limits/fair-share.ts";
+export { outflow } from "./limits/outflow.ts";
+export { originOf, Waiters } from "./limits/waiters.ts";
+export { listenOn } from "./listen.ts";
+export { consolePage } from "./pages/console-page.ts";
+export { mirrorPages, traceOf } from "./pages/mirror-pages.ts";
+export { configureServer, withoutSchemas } from "./server.ts";

@@ -1,0 +1,85 @@
+import type { Server } from "node:http";
+import type { Socket } from "node:net";
+import type { FastifyInstance, FastifyRequest } from "fastify";
+import { limits } from "../../../../core/base/index.ts";
+import { type FairLimiter, FairScheduler } from "../../../shared/async/index.ts";
+import { originOf } from "./waiters.ts";
+
+/** Bound: one per HTTP server. */
+const schedulers = new WeakMap<Server, FairScheduler>();
+
+function schedulerOf({ server }: FastifyInstance): FairScheduler {
+  const scheduler = schedulers.get(server) ?? new FairScheduler(limits.httpQueuedPerClientMax);
+  schedulers.set(server, scheduler);
+  return scheduler;
+}
+
+/**
+ * The admission of the last request of a connection, while that request waits. Bound: one per connection whose request
+ * waits; dropped with the connection.
+ */
+const lastAdmissions = new WeakMap<Socket, Promise<void>>();
+
+/** Returns the client that a request is charged to: its IPv4 address or IPv6 /64, also behind a trusted proxy. */
+export function clientOf(request: FastifyRequest): string {
+  // A closed socket has no address.
+  return originOf(request.ip ?? "");
+}
+
+/**
+ * Makes the requests to all routes of a server take turns by client. That covers a handler up to its first wait for I/O
+ * or a timer. Expensive work after such a wait needs {@link nextTurn} or {@link runFairly}.
+ */
+export function shareFairly(server: FastifyInstance): void {
+  const scheduler = schedulerOf(server);
+  server.server.on("connection", () => scheduler.deferToInput());
+  server.addHook("onRequest", (request, reply, proceed) => {
+    const { socket } = request.raw;
+    // Pipelined requests arrive together, before the cost of the first one shows.
+    const isPipelined = reply.raw.socket === null;
+    if (!isPipelined && scheduler.tryEnter()) return proceed();
+    admitInOrder(request, scheduler).then(() => {
+      if (!socket.destroyed) proceed();
+    }, proceed);
+  });
+  // A body arrives after the request was admitted.
+  server.addHook("preHandler", (request, _, proceed) => {
+    if (request.body === undefined || scheduler.tryEnter()) return proceed();
+    void nextTurn(request).then(() => proceed());
+  });
+}
+
+/**
+ * Queues one request of a connection at a time. Pipelined ones wait behind it, which stops the host from reading more.
+ * Refusing them instead would let the client send new ones as fast as the host can parse them.
+ */
+function admitInOrder(request: FastifyRequest, scheduler: FairScheduler): Promise<void> {
+  const { socket } = request.raw;
+  const client = clientOf(request);
+  const admit = (): Promise<void> | undefined =>
+    socket.destroyed ? undefined : scheduler.admit(client);
+  const admission = (lastAdmissions.get(socket) ?? Promise.resolve()).then(admit, admit);
+  const forget = (): void => {
+    if (lastAdmissions.get(socket) === admission) lastAdmissions.delete(socket);
+  };
+  lastAdmissions.set(socket, admission);
+  admission.then(forget, forget);
+  return admission;
+}
+
+/** Resolves when the client of an admitted request may use the event loop again. */
+export function nextTurn(request: FastifyRequest): Promise<void> {
+  return schedulerOf(request.server).turn(clientOf(request));
+}
+
+/** Runs work that waits for I/O in a slot of `limiter`, and in its client's turn. Throws as `FairLimiter.run`. */
+export function runFairly<T>(
+  request: FastifyRequest,
+  limiter: FairLimiter,
+  work: () => T | Promise<T>,
+): Promise<T> {
+  return limiter.run(clientOf(request), async () => {
+    await nextTurn(request);
+    return work();
+  });
+}

@@ -1,0 +1,110 @@
+import type { NamedEntry } from "../../../../core/mirror/index.ts";
+import type { ListingPage } from "../files/listings.ts";
+import { dateText, escapeHtml, htmlPage } from "./page.ts";
+
+/** From this number of names on, a listing has a field to search it. */
+const searchedFrom = 20;
+
+function sizeText(bytes: number): string {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  let value = bytes;
+  let unit = 0;
+  while (value >= 1024 && unit < units.length - 1) {
+    value /= 1024;
+    unit++;
+  }
+  return `${unit === 0 ? value : value.toFixed(1)} ${units[unit] ?? ""}`;
+}
+
+/** Returns when a file last changed, in POSIX milliseconds, if that is known. */
+type ChangedMs = (name: string) => number | undefined;
+
+function row({ name, entry }: NamedEntry, changedMs: ChangedMs): string {
+  const slash = entry.kind === "directory" ? "/" : "";
+  const link = `<a href="${encodeURIComponent(name)}${slash}">${escapeHtml(name)}${slash}</a>`;
+  const target = entry.kind === "link" ? ` → ${escapeHtml(entry.target)}` : "";
+  const size = entry.kind === "file" ? sizeText(entry.size) : "";
+  const date = entry.kind === "directory" ? "" : dateText(changedMs(name));
+  return `<tr><td>${link}${target}</td><td class="n">${size}</td><td class="n">${date}</td></tr>`;
+}
+
+/** A directory, and what the host tells about it. */
+export interface ListedDirectory extends ListingPage {
+  /** Names in the URL: `@HEIGHT` first if it names one, then the tree. */
+  readonly names: readonly string[];
+  readonly height: number;
+  /** When that height was published, POSIX milliseconds. */
+  readonly tsMs: number;
+  readonly moniker: string;
+  /** What the client searches for; empty if it wants everything. */
+  readonly find: string;
+  readonly changedMs?: ChangedMs;
+}
+
+/** Returns the HTML listing of a directory. It works without script. */
+export function directoryPage(page: ListedDirectory): string {
+  const { names, moniker, entries, changedMs = () => undefined } = page;
+  const up = names.length === 0 ? "./" : "../".repeat(names.length);
+  const isRoot = names.length === 0 || (names.length === 1 && names[0]?.startsWith("@") === true);
+  const path = names.filter((name) => !name.startsWith("@")).join("/");
+  const about = isRoot
+    ? `<p>Every mirror of this network serves these files. You need not believe that: <a href="${up}.smalti/console.html" rel="nofollow">see whether they agree</a>.</p>`
+    : `<p>To download and verify all of it: <kbd>smalti get ${escapeHtml(quoted(path))}</kbd>. To check a file that you have, <a href="${up}.smalti/console.html#file" rel="nofollow">drop it here</a>.</p>`;
+  const parent =
+    names.length === 0 ? "" : '<tr><td><a href="../">../</a></td><td></td><td></td></tr>';
+  const rows = entries.map((entry) => row(entry, changedMs)).join("\n");
+  return htmlPage({
+    title: escapeHtml(path === "" ? "Files" : path),
+    moniker: escapeHtml(moniker),
+    up,
+    body: `<div class="head"><h1>${crumbs(names)}</h1>${searchField(page)}</div>
+${about}
+<table><thead><tr><th>Name</th><th class="n">Size</th><th class="n">Changed (UTC)</th></tr></thead>
+<tbody>${parent}${rows}</tbody></table>
+${countOf(page, up)}`,
+  });
+}
+
+/** A path as a shell takes it. */
+const quoted = (path: string): string =>
+  /^[\w./@+-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
+
+function crumbs(names: readonly string[]): string {
+  const all = ["Files", ...names];
+  const last = all.length - 1;
+  return all
+    .map((name, i) =>
+      i === last
+        ? escapeHtml(name)
+        : `<a href="${"../".repeat(last - i)}" rel="nofollow">${escapeHtml(name)}</a>`,
+    )
+    .join(" <span>/</span> ");
+}
+
+function searchField({ total, find }: ListedDirectory): string {
+  if (total < searchedFrom && find === "") return "";
+  return `<form role="search"><input type="search" name="find" value="${escapeHtml(find)}" aria-label="Find a name in this directory" placeholder="Find among ${total} names" autocomplete="off" spellcheck="false"></form>`;
+}
+
+function countOf(page: ListedDirectory, up: string): string {
+  const { names, height, tsMs, find, entries, total, more } = page;
+  const shown =
+    find !== ""
+      ? `${entries.length} of ${total} names contain “${escapeHtml(find)}”`
+      : entries.length === total
+        ? `${total} ${total === 1 ? "name" : "names"}`
+        : `${entries.length} of ${total} names`;
+  const searched = find === "" ? "" : `find=${encodeURIComponent(find)}&amp;`;
+  const next =
+    more === undefined
+      ? ""
+      : ` <a rel="next" href="?${searched}after=${encodeURIComponent(more)}">More, after ${escapeHtml(more)}</a>.`;
+  const rest = names
+    .filter((name) => !name.startsWith("@"))
+    .map((name) => `${encodeURIComponent(name)}/`);
+  const before =
+    height < 2
+      ? ""
+      : ` <a href="${up}@${height - 1}/${rest.join("")}" rel="nofollow">State ${height - 1}</a>`;
+  return `<p class="small">${shown} in state ${height}, published ${dateText(tsMs)}.${next}${before}</p>`;
+}

@@ -1,0 +1,73 @@
+import { createHash } from "node:crypto";
+import { unseen } from "../../../../core/base/index.ts";
+
+const unseenOnly = new RegExp(`(?![\\n\\t])(?:${unseen})`, "gu");
+
+/** Escapes untrusted text for HTML. Invisible characters become U+FFFD. */
+export function escapeHtml(text: string): string {
+  const names: Readonly<Record<string, string>> = {
+    "&": "&amp;",
+    "<": "&lt;",
+    ">": "&gt;",
+    '"': "&quot;",
+    "'": "&#39;",
+  };
+  return text.replace(unseenOnly, "\ufffd").replace(/[&<>"']/g, (letter) => names[letter] ?? "");
+}
+
+/** Formats a time as `2026-11-30 12:00`, in UTC. */
+export function dateText(ms: number | undefined): string {
+  return ms === undefined ? "" : new Date(ms).toISOString().slice(0, 16).replace("T", " ");
+}
+
+const style = `:root{color-scheme:light dark;--paper:#fff;--ink:#161b25;--soft:#596273;--line:#dde1e8;--link:#1f4f96}
+@media (prefers-color-scheme:dark){:root{--paper:#11151c;--ink:#e4e8ef;--soft:#9aa5b6;--line:#2b323e;--link:#5f97e2}}
+*{box-sizing:border-box}
+body{max-width:64rem;margin:auto;padding:0 clamp(1rem,4vw,3rem) 3rem;font:1rem/1.5 system-ui,sans-serif;color:var(--ink);background:var(--paper)}
+a{color:var(--link);text-underline-offset:.15em}
+:focus-visible{outline:2px solid var(--link);outline-offset:2px}
+header,.head{display:flex;flex-wrap:wrap;gap:.25rem 1.5rem;align-items:baseline}
+header{padding:1rem 0;border-bottom:1px solid var(--line);font-size:.875rem;color:var(--soft)}
+header b{color:var(--ink)}
+nav{display:flex;gap:1rem;margin-left:auto}
+.head{margin:1.5rem 0 .5rem}
+h1{flex:1;margin:0;font-size:clamp(1.375rem,1.1rem + 1vw,1.75rem);font-weight:600;line-height:1.25;overflow-wrap:anywhere}
+h1 a{font-weight:400}h1 span{color:var(--soft);font-weight:400}
+input{font:inherit;width:16rem;max-width:100%;padding:.25rem .625rem;color:inherit;background:none;border:1px solid var(--soft);border-radius:2px}
+table{width:100%;margin-top:.75rem;border-collapse:collapse;font-variant-numeric:tabular-nums}
+th{font-size:.875rem;font-weight:400;color:var(--soft);text-align:left}
+th,td{padding:.1875rem 0;border-bottom:1px solid var(--line)}
+td:first-child{width:100%;overflow-wrap:anywhere}
+tr:hover td{background:color-mix(in srgb,var(--link) 7%,var(--paper))}
+:is(th,td)+:is(th,td){padding-left:2rem;color:var(--soft)}
+.n{text-align:right;white-space:nowrap}
+p{margin:.5rem 0}.small{font-size:.875rem;color:var(--soft)}
+kbd{font:.875rem ui-monospace,"SF Mono",Consolas,monospace;user-select:all}
+@media (max-width:36rem){nav{margin:0}form,input{width:100%}:is(th,td)+:is(th,td){padding-left:.75rem;font-size:.75rem}td{height:2.75rem}}`;
+
+/** Narrows a listing while somebody types. Enter asks the host, which searches all pages. */
+const script = `const f=document.querySelector("[name=find]"),r=[...document.querySelectorAll("tbody tr")].slice(1);
+f?.addEventListener("input",()=>{const t=f.value.trim().toLowerCase();for(const x of r)x.hidden=!x.cells[0].textContent.toLowerCase().includes(t)});`;
+
+const hashed = (text: string): string =>
+  `'sha256-${createHash("sha256").update(text).digest("base64")}'`;
+
+/** What a page of the host itself may do: nothing but this script and this style. */
+export const pagePolicy = `default-src 'none'; style-src ${hashed(style)}; script-src ${hashed(script)}; img-src data:; form-action 'self'; base-uri 'none'`;
+
+/** Returns a page of the host itself. All parts must be escaped already. `up` leads to the root of the host. */
+export function htmlPage(page: {
+  readonly title: string;
+  readonly moniker: string;
+  readonly up: string;
+  readonly body: string;
+}): string {
+  const { title, moniker, up, body } = page;
+  return `<!doctype html>
+<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">
+<title>${title}</title><link rel="icon" href="data:,"><style>${style}</style></head><body>
+<header><b>smalti</b> <span>served by ${moniker}</span><nav><a href="${up}.smalti/console.html" rel="nofollow">Do the mirrors agree?</a> <a href="${up}.smalti/status.html" rel="nofollow">Status</a></nav></header>
+${body}
+<script>${script}</script></body></html>
+`;
+}

@@ -1,0 +1,100 @@
+import type { Socket } from "node:net";
+import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastify";
+import { InvariantError, limits } from "../../../core/base/index.ts";
+import { BusyError } from "../../shared/async/index.ts";
+import { shareFairly } from "./limits/fair-share.ts";
+import { boundLongAnswers } from "./limits/large-answers.ts";
+import { boundPipelines, mayAnswerError } from "./limits/pipelines.ts";
+import { refuse } from "./refuse.ts";
+import { normalTarget } from "./request-target.ts";
+
+/** Error codes by HTTP status, for errors that no handler answered. Bound: constant: five statuses. */
+const codes: ReadonlyMap<number, string> = new Map([
+  [404, "NOT_FOUND"],
+  [405, "NOT_ALLOWED"],
+  [413, "TOO_LONG"],
+  [415, "UNSUPPORTED_TYPE"],
+  [500, "INTERNAL"],
+  [503, "BUSY"],
+]);
+
+/** Time that a client has to read an error answer before its connection is closed, milliseconds. */
+const farewellMs = 1000;
+
+/** Status and code for Node's client errors, by the end of their code. Any other one is a 400. */
+const clientErrors: readonly (readonly [end: string, status: string, code: string])[] = [
+  ["_HEADER_OVERFLOW", "431 Request Header Fields Too Large", "TOO_LONG"],
+  ["_REQUEST_TIMEOUT", "408 Request Timeout", "TOO_SLOW"],
+];
+
+/** Answers a request that is not HTTP or does not end in time, if it can, and closes the connection. */
+function clientErrorHandler(error: Error & { code?: string }, socket: Socket): void {
+  if (!socket.writable || error.code === "ECONNRESET" || !mayAnswerError(socket))
+    return void socket.destroy();
+  const known = clientErrors.find(([end]) => error.code?.endsWith(end));
+  const [, status, code] = known ?? ["", "400 Bad Request", "BAD_REQUEST"];
+  const body = JSON.stringify({ code, message: error.message });
+  const fields = `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}`;
+  const close = (): void => void socket.destroy();
+  setTimeout(close, farewellMs).unref();
+  socket.end(`HTTP/1.1 ${status}\r\n${fields}\r\nConnection: close\r\n\r\n${body}`, close);
+}
+
+function noSchema(): never {
+  throw new InvariantError("no route has a schema");
+}
+
+/** For servers whose handlers check requests themselves. Loading the compilers of schemas takes longer than opening a port. */
+export const withoutSchemas: Required<Pick<FastifyServerOptions, "schemaController">> = {
+  schemaController: { compilersFactory: { buildValidator: noSchema, buildSerializer: noSchema } },
+};
+
+/** Returns an HTTP server with our limits and no routes. Trusts what `proxies` say of a client's address. */
+export function configureServer(proxies: readonly string[] = []): FastifyInstance {
+  const server = Fastify({
+    ...withoutSchemas,
+    trustProxy: proxies.length > 0 && [...proxies],
+    rewriteUrl: ({ url = "/" }) => normalTarget(url),
+    clientErrorHandler,
+    // The framework's own refusals have the same form as ours.
+    frameworkErrors: (error, _, reply) =>
+      void refuse(reply, error.statusCode ?? 400, "BAD_REQUEST", error.message),
+    bodyLimit: limits.requestBytesMax,
+    forceCloseConnections: true,
+    keepAliveTimeout: 5_000,
+    connectionTimeout: 120_000,
+    routerOptions: { maxParamLength: limits.pathBytesMax * 3, ignoreDuplicateSlashes: false },
+    http: {
+      maxHeaderSize: limits.httpHeaderBytesMax,
+      headersTimeout: 10_000,
+      requestTimeout: 3_600_000,
+      connectionsCheckingInterval: 5_000,
+    },
+  });
+  server.server.maxConnections = limits.httpConnectionsMax;
+  server.server.maxRequestsPerSocket = 100_000;
+  boundPipelines(server);
+  boundLongAnswers(server);
+  // Everything served is public, and clients verify it. So pages of other origins may read it too.
+  server.addHook("onRequest", async (request, reply) => {
+    reply.header("access-control-allow-origin", "*").header("x-content-type-options", "nosniff");
+    const hosts = request.raw.rawHeaders.filter((name, i) => i % 2 === 0 && /^host$/i.test(name));
+    if (hosts.length > 1) return refuse(reply, 400, "BAD_REQUEST", "more than one Host field");
+    return undefined;
+  });
+  shareFairly(server);
+  // Small bodies arrive as buffers. Handlers read streams themselves.
+  server.addContentTypeParser("application/octet-stream", { parseAs: "buffer" }, (_, body, done) =>
+    done(null, body),
+  );
+  server.addContentTypeParser("application/vnd.smalti.stream", (_, __, done) => done(null));
+  server.setErrorHandler((error: Error & { statusCode?: number }, _, reply) => {
+    const status = error.statusCode ?? 500;
+    if (error instanceof BusyError) reply.header("retry-after", "2");
+    return refuse(reply, status, codes.get(status) ?? "BAD_REQUEST", error.message);
+  });
+  server.setNotFoundHandler((request, reply) =>
+    refuse(reply, 404, "NOT_FOUND", `${request.method} ${request.url}: no such URL`),
+  );
+  return server;
+}

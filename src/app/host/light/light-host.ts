@@ -1,0 +1,203 @@
+import type { FastifyRequest } from "fastify";
+import { type Digest, Height, InvariantError } from "../../../core/base/index.ts";
+import { descend, type Leaf, lookup, type MissingNodeError } from "../../../core/mirror/index.ts";
+import type { MirrorClient, VerifiedHead } from "../../client/trees/index.ts";
+import type { TreeHost } from "../gateway/index.ts";
+import type { PinnedTrees } from "../store/index.ts";
+import type { HeadKeeper } from "./head-keeper.ts";
+import { verifiedBytes } from "./verified-bytes.ts";
+
+type File = Extract<Leaf, { kind: "file" }>;
+
+/** Cached directory nodes. Each takes about a kilobyte. */
+const nodesMax = 50_000;
+/** Cached paths with the digest of their content, and cached files. */
+const pathsMax = 50_000;
+
+/**
+ * Number of paths requested in a tree → number of its directory nodes to prefetch then, at most. Bound: constant: two
+ * entries.
+ */
+const foreseen: ReadonlyMap<number, number> = new Map([
+  [2, 500],
+  [4, 5000],
+]);
+
+interface Seen {
+  readonly digest: Digest;
+  readonly sinceMs: number;
+}
+
+/** Trees as a proxy serves them. It fetches everything on request from untrusted servers, and verifies it. */
+export class LightHost implements TreeHost {
+  readonly archive: TreeHost["archive"];
+  readonly #client: MirrorClient;
+  readonly #heads: HeadKeeper;
+  readonly #spool: string;
+  /** Bound: `pathsMax` (50 000) files; the least recently used is dropped. */
+  readonly #files = new Map<Digest, { readonly file: File; readonly url: string }>();
+  /** Bound: `pathsMax` (50 000) paths; cleared when full. */
+  readonly #seen = new Map<string, Seen>();
+  /**
+   * Height and tree → number of paths whose directories were fetched one by one. Bound: 1000 pairs of height and tree;
+   * cleared when full.
+   */
+  readonly #brought = new Map<string, number>();
+  /** Requests for which the directories on the path were fetched already. Bound: weak: one per request in progress. */
+  readonly #asked = new WeakSet<FastifyRequest>();
+
+  constructor(options: {
+    readonly client: MirrorClient;
+    readonly heads: HeadKeeper;
+    /** Directory for large files that cannot be verified in parts. */
+    readonly spool: string;
+  }) {
+    this.#client = options.client;
+    this.#heads = options.heads;
+    this.#spool = options.spool;
+    this.archive = this.#archive();
+  }
+
+  get servedHeight(): number {
+    return this.#heads.last?.height ?? 0;
+  }
+
+  status(): { readonly moniker: string } {
+    return { moniker: "smalti light" };
+  }
+
+  /**
+   * Content is fetched on request. It counts as stored while it is known where its file is. Once that is forgotten, the
+   * file must be looked up again.
+   */
+  get blobs(): TreeHost["blobs"] {
+    const stream = (digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array> => {
+      const known = this.#files.get(digest);
+      if (known === undefined) throw new InvariantError("a file is looked up before it is read");
+      return verifiedBytes(this.#client, { ...known, start, end }, this.#spool);
+    };
+    return {
+      has: (digest) => this.#files.has(digest),
+      stream,
+      lend: (digest, { start, end }) => stream(digest, start, end),
+    };
+  }
+
+  #archive(): TreeHost["archive"] {
+    const [client, heads, seen] = [this.#client, this.#heads, this.#seen];
+    return {
+      get directories() {
+        return client.directories;
+      },
+      height: (height) => {
+        const head = heads.last?.height === height ? heads.last : heads.pinned(height);
+        return head && { height: Height(head.height), trees: head.trees, tsMs: head.tsMs };
+      },
+      entry: (record, tree, names) => {
+        const entry = lookup(client.directories, record.trees, [tree, ...names]);
+        if (entry?.kind === "file") this.#remember(entry, record, [tree, ...names]);
+        return entry;
+      },
+      descend: (record, path) => {
+        const found = descend(client.directories, record.trees, path);
+        if (found.entry?.kind === "file")
+          this.#remember(found.entry, record, path.slice(0, found.depth));
+        return found;
+      },
+      // A tree does not prove when a path last changed. The proxy gives the time of the state in which it first saw the
+      // content. That is never before the change, so no client keeps an outdated file.
+      changedMs: (tree, path, height) => seen.get(`${tree}/${path}`)?.sinceMs ?? this.#tsMs(height),
+    };
+  }
+
+  #tsMs(height: number): number | undefined {
+    const { last } = this.#heads;
+    return (last?.height === height ? last : this.#heads.pinned(height))?.tsMs;
+  }
+
+  #remember(file: File, record: PinnedTrees, names: readonly string[]): void {
+    const path = names.map(encodeURIComponent).join("/");
+    // The file that was looked up longest ago makes room.
+    this.#files.delete(file.digest);
+    this.#files.set(file.digest, { file, url: `/@${record.height}/${path}` });
+    for (const [oldest] of this.#files) {
+      if (this.#files.size <= pathsMax) break;
+      this.#files.delete(oldest);
+    }
+    if (record.height !== this.servedHeight) return;
+    const key = names.join("/");
+    if (this.#seen.get(key)?.digest === file.digest) return;
+    if (this.#seen.size >= pathsMax) this.#seen.clear();
+    this.#seen.set(key, { digest: file.digest, sinceMs: this.#tsMs(record.height) ?? 0 });
+  }
+
+  pin(height: number): Promise<void> {
+    return height === this.servedHeight ? Promise.resolve() : this.#heads.pin(height);
+  }
+
+  async heightAt(tsMs: number): Promise<number> {
+    const { last } = this.#heads;
+    if (last === undefined || tsMs >= last.tsMs) return this.servedHeight;
+    return this.#client.heightAt(tsMs, last);
+  }
+
+  wantBlob(): void {
+    // Every request fetches its content itself.
+  }
+
+  refusal(error: unknown): { readonly status: number; readonly code: string } {
+    const { code } = error as { code?: unknown };
+    return { status: 502, code: typeof code === "string" ? code : "NO_SERVER" };
+  }
+
+  /** Gets the newest state before a request is handled. */
+  async prepare(): Promise<void> {
+    this.#client.trim(nodesMax);
+    await this.#heads.newest();
+  }
+
+  /**
+   * First fetches all nodes on the way to the path, in one request. After that, only a listed directory lacks nodes.
+   */
+  async bring({ root }: MissingNodeError, request: FastifyRequest): Promise<void> {
+    const isFirst = !this.#asked.has(request);
+    this.#asked.add(request);
+    const place = isFirst ? placeOf(request.raw.url ?? "/", this.servedHeight) : undefined;
+    if (place === undefined) return this.#client.bringDirectory(root);
+    const { last } = this.#heads;
+    const head = last?.height === place.height ? last : this.#heads.pinned(place.height);
+    if (head === undefined) return this.#client.bringDirectory(root);
+    await this.#client.fetchPathNodes(place.path, head);
+    this.#foresee(place.path, head);
+  }
+
+  /** Prefetches the directories of a tree once many of its paths were requested. */
+  #foresee(path: string, head: PinnedTrees | VerifiedHead): void {
+    const [tree = ""] = path.split("/");
+    const key = `${head.height} ${tree}`;
+    const count = (this.#brought.get(key) ?? 0) + 1;
+    if (this.#brought.size > 1000) this.#brought.clear();
+    this.#brought.set(key, count);
+    const nodesMax = foreseen.get(count);
+    if (nodesMax === undefined) return;
+    const entry = lookup(this.#client.directories, head.trees, [tree]);
+    if (entry?.kind === "directory")
+      void this.#client.prefetch(entry.root, nodesMax).catch(() => undefined);
+  }
+}
+
+/** Returns the height and the `TREE/path` of a URL. `undefined` if it names no path in a tree. */
+function placeOf(
+  url: string,
+  served: number,
+): { readonly height: number; readonly path: string } | undefined {
+  try {
+    const decoded = decodeURIComponent(url.split("?")[0] ?? "/");
+    const [, pinned, rest = ""] = /^(?:\/@(\d{1,15}))?\/(.*?)\/?$/.exec(decoded) ?? [];
+    return rest === ""
+      ? undefined
+      : { height: pinned === undefined ? served : Number(pinned), path: rest };
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,126 @@
+import { tmpdir } from "node:os";
+import type { FastifyInstance } from "fastify";
+import {
+  type Lie,
+  MarkFile,
+  MirrorClient,
+  type Trust,
+  WritersClock,
+} from "../../client/trees/index.ts";
+import { configureServer, listenOn, treeRoutes } from "../gateway/index.ts";
+import { HeadKeeper } from "./head-keeper.ts";
+import { type LiarRow, Liars } from "./liars.ts";
+import { LightHost } from "./light-host.ts";
+
+/** After so long without an answer, another server is asked, milliseconds. */
+const patienceMs = 3000;
+
+export interface LightOptions {
+  readonly trust: Trust;
+  /** Servers to fetch from. None of them is trusted. */
+  readonly servers: readonly string[];
+  readonly listen: { readonly host: string; readonly port: number };
+  /** Directory for the newest head that was seen, and for the servers that lied. */
+  readonly stateDirectory: string;
+  /** A state that no quorum has vouched for within so many seconds is not served. */
+  readonly maxAgeS: number;
+  readonly onLie?: (lie: Lie) => void;
+}
+
+export interface RunningLight {
+  readonly port: number;
+  close(): Promise<void>;
+}
+
+/** Status of the proxy, at `/.smalti/light.json`. */
+export interface LightStatus {
+  readonly group: string;
+  readonly height: number;
+  /** When a quorum last vouched for that height, POSIX seconds. */
+  readonly leaseS: number;
+  readonly servers: readonly { readonly url: string; readonly isAvoided: boolean }[];
+  readonly liars: readonly LiarRow[];
+  /** Why there is no newer state. */
+  readonly problem: string | undefined;
+}
+
+/**
+ * Starts a proxy for tools that verify nothing. It verifies everything against the genesis before it passes it on,
+ * whatever server it came from. Throws if it cannot listen, or if no server proves a state.
+ */
+export async function openLight(options: LightOptions): Promise<RunningLight> {
+  const { trust, servers, stateDirectory, maxAgeS, onLie } = options;
+  const liars = new Liars({ directory: stateDirectory, trust, servers });
+  const known = await liars.load();
+  const client: MirrorClient = new MirrorClient({
+    trust,
+    servers,
+    patienceMs,
+    marks: new MarkFile(stateDirectory, trust.network.group),
+    // The head keeper bounds the age of what is served.
+    maxAgeS: Number.POSITIVE_INFINITY,
+    onLie: (lie) => {
+      liars.remember(lie);
+      onLie?.(lie);
+      // Hosts sign only answers about the newest height. Such an answer is judged by the height that it names.
+      const url = lie.url?.replace(/^\/@\d+/, "");
+      if (url !== undefined) void liars.prove(lie.server, url).catch(() => undefined);
+    },
+  });
+  client.distrust(known.map(({ server }) => server));
+  const heads = new HeadKeeper(client, maxAgeS, new WritersClock(trust, {}));
+  const host = new LightHost({ client, heads, spool: tmpdir() });
+  const server = configureServer();
+  server.get("/.smalti/light.json", (_, reply) =>
+    reply.header("cache-control", "no-store").send(statusOf({ trust, client, heads, liars })),
+  );
+  server.get("/.smalti/*", (_, reply) =>
+    reply.code(404).send({
+      code: "NOT_FOUND",
+      message: "this is a proxy for trees; ask a host for its API",
+    }),
+  );
+  prepareAll(server, host);
+  treeRoutes(server, () => host);
+  const port = await listenOn(server, options.listen);
+  const close = async (): Promise<void> => {
+    await server.close();
+    await liars.saved();
+  };
+  await heads.newest().catch(async (error: unknown) => {
+    await close();
+    throw error;
+  });
+  return { port, close };
+}
+
+/** Gets the newest state before each request for a tree, and refuses the request if there is none. */
+function prepareAll(server: FastifyInstance, host: LightHost): void {
+  server.addHook("preHandler", async (request, reply) => {
+    if (request.raw.url?.startsWith("/.smalti/") === true) return;
+    try {
+      await host.prepare();
+    } catch (error) {
+      const { status, code } = host.refusal(error);
+      const message = error instanceof Error ? error.message : String(error);
+      return reply.code(status).header("cache-control", "no-store").send({ code, message });
+    }
+  });
+}
+
+function statusOf(of: {
+  readonly trust: Trust;
+  readonly client: MirrorClient;
+  readonly heads: HeadKeeper;
+  readonly liars: Liars;
+}): LightStatus {
+  const { last, problem } = of.heads;
+  return {
+    group: of.trust.network.group,
+    height: last?.height ?? 0,
+    leaseS: last?.leaseS ?? 0,
+    servers: of.client.standings,
+    liars: of.liars.rows,
+    problem,
+  };
+}

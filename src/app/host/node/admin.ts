@@ -1,0 +1,203 @@
+import { statfs } from "node:fs/promises";
+import type { IncomingHttpHeaders } from "node:http";
+import { isIP } from "node:net";
+import Fastify, { type FastifyInstance, type FastifyReply } from "fastify";
+import { fail, fromBase64, isDigest, limits, type Result } from "../../../core/base/index.ts";
+import { leaseOf } from "../../../core/crypto/index.ts";
+import { opinions } from "../../../core/opinion/index.ts";
+import type { BlobsReport } from "../../../io/ports/index.ts";
+import { splitEndpoint, version } from "../config/index.ts";
+import { listenOn, withoutSchemas } from "../gateway/index.ts";
+import type { Base } from "./base.ts";
+import type { Epoch } from "./epoch.ts";
+
+/** The report of a host without a bucket. */
+const onDisk: Pick<BlobsReport, "in"> = { in: "disk" };
+
+function tell(reply: FastifyReply, result: Result<unknown>): FastifyReply {
+  if (result.ok) return reply.send({ ok: true, ...(result.value as object | undefined) });
+  if (reply.statusCode < 400) reply.code(400);
+  return reply.send({ code: result.error.code, message: result.error.detail });
+}
+
+/** Opens the admin port: health, readiness, metrics and the operator's requests. It must never be public. */
+export async function openAdmin(
+  { config, metrics }: Pick<Base, "config" | "metrics">,
+  now: () => Epoch,
+): Promise<{ readonly server: FastifyInstance; readonly port: number }> {
+  const { host: address, port } = splitEndpoint(config.admin.listen);
+  const server = Fastify({
+    ...withoutSchemas,
+    bodyLimit: limits.requestBytesMax,
+    forceCloseConnections: true,
+  });
+  server.addHook("onRequest", async (request, reply) => {
+    const why = foreign(request, [...config.admin.hosts, address]);
+    return why === undefined ? undefined : tell(reply.code(403), fail("FOREIGN_PAGE", why));
+  });
+  server.get("/healthz", (_, reply) => reply.send({ ok: true }));
+  server.get("/livez", (_, reply) => reply.send({ ok: true }));
+  server.get("/readyz", (_, reply) => {
+    const why = notReady(now());
+    return reply
+      .code(why === undefined ? 200 : 503)
+      .send(why === undefined ? { ok: true } : { ok: false, why });
+  });
+  server.get("/version", (_, reply) => reply.send({ version }));
+  server.get("/status.json", (_, reply) => reply.send(now().served.status()));
+  server.get("/metrics", async (_, reply) => {
+    observe(now());
+    metrics.convicted.set(now().served.evidence.convicted().length);
+    await observeDisk(now());
+    return reply.type(metrics.registry.contentType).send(await metrics.registry.metrics());
+  });
+  server.post("/opinion", (request, reply) => {
+    const { about, opinion } = (request.body ?? {}) as { about?: unknown; opinion?: unknown };
+    const known = opinions.find((one) => one === opinion);
+    if (typeof about !== "string" || (known === undefined && opinion !== "auto"))
+      return reply.code(400).send({
+        code: "BAD_REQUEST",
+        message: `expected about: a writer, and opinion: ${opinions.join(", ")} or auto`,
+      });
+    return tell(reply, now().served.evidence.say(about, known));
+  });
+  server.post("/gc", (request) =>
+    now().collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
+  );
+  blobRoutes(server, () => now().store);
+  decisionRoutes(server, now);
+  return { server, port: await listenOn(server, { host: address, port }) };
+}
+
+/** Takes the operator's decisions on a refounding or a split. */
+function decisionRoutes(server: FastifyInstance, now: () => Epoch): void {
+  server.post("/epoch/resume", async (_, reply) => {
+    const { served, store } = now();
+    const resumed = await served.refounding.resume();
+    await store.state.flushed();
+    return tell(reply, resumed);
+  });
+  server.post("/split/propose", async (request, reply) => {
+    const { with: name } = (request.body ?? {}) as { with?: unknown };
+    if (name !== undefined && typeof name !== "string")
+      return tell(reply, fail("BAD_REQUEST", "expected with: the name of a writer"));
+    return tell(reply, await now().served.splits.propose(name));
+  });
+  server.post("/split/join", async (request, reply) => {
+    const { plan, wire } = (request.body ?? {}) as { plan?: unknown; wire?: unknown };
+    const bytes = typeof wire === "string" ? fromBase64(wire) : undefined;
+    if (bytes !== undefined) return tell(reply, await now().served.splits.join(bytes));
+    if (isDigest(plan)) return tell(reply, await now().served.splits.join(plan));
+    return tell(reply, fail("BAD_REQUEST", "expected plan: an id, or wire: a plan in base64"));
+  });
+}
+
+/** Shows where the host's content is, and moves it to the disk or to the bucket. */
+function blobRoutes(server: FastifyInstance, now: () => Epoch["store"]): void {
+  server.get("/blobs", (_, reply) => reply.send(now().blobs.cold?.report() ?? onDisk));
+  server.post("/blobs", async (request, reply) => {
+    const { in: target } = (request.body ?? {}) as { in?: unknown };
+    const { blobs, state } = now();
+    const { cold } = blobs;
+    if (target !== "disk" && target !== "s3")
+      return tell(reply, fail("BAD_REQUEST", "expected in: disk or s3"));
+    if (cold === undefined && target === "disk") return reply.send(onDisk);
+    if (cold === undefined)
+      return tell(
+        reply,
+        fail("NO_BUCKET", "this host has no bucket; name one in [blobs] s3 and restart the host"),
+      );
+    cold.target = target;
+    await state.flushed();
+    return reply.send(cold.report());
+  });
+}
+
+/**
+ * Returns why a request may come from a web page instead of the operator; `undefined` if it does not. Pages in a browser
+ * that reaches this port can send requests to it too:
+ *
+ * - A page of another origin cannot hide that: the browser sends `Origin` or `Sec-Fetch-Site`.
+ * - An attacker can point a name of his own at this machine (DNS rebinding). For the browser, his page then has the
+ *   origin of this port and may read the answers. To its `GET`s the browser adds neither header: the origin is the same,
+ *   and `Sec-Fetch-Site` is only for URLs with TLS or on localhost. What the page cannot avoid is its name in `Host`, and
+ *   `Accept-Language`: browsers add it to every request, and a script can change its value but not remove it.
+ *
+ * So a request to read without `Accept-Language` may use any name: scrapers and health checks send none. A command needs
+ * a known name all the same, because a browser that omitted the header would let a page read numbers, but not act.
+ */
+export function foreign(
+  { method, headers }: { readonly method: string; readonly headers: IncomingHttpHeaders },
+  names: readonly string[],
+): string | undefined {
+  const { host, origin, "sec-fetch-site": site } = headers;
+  if (origin !== undefined || (site !== undefined && site !== "none" && site !== "same-origin"))
+    return "web pages may not use the admin port";
+  // Every browser sends `Host`. A health check over HTTP/1.0 need not.
+  if (host === undefined) return undefined;
+  const isReading = method === "GET" || method === "HEAD";
+  if (isReading && headers["accept-language"] === undefined) return undefined;
+  const name = host.replace(/:\d*$/, "").toLowerCase();
+  const isAddress = isIP(name.replace(/^\[(.*)\]$/, "$1")) > 0;
+  if (isAddress || name === "localhost" || names.some((one) => one.toLowerCase() === name))
+    return undefined;
+  return `the admin port does not answer browsers and commands under the name ${JSON.stringify(name)}; use an IP address or localhost, or add the name to [admin] hosts`;
+}
+
+/**
+ * Returns why the host is not ready. A writer is ready if it signs, has links with a quorum and is not far behind; a
+ * reader, if it follows a source.
+ */
+function notReady({ network, role, writer, reader }: Epoch): string | undefined {
+  if (reader?.upgradeRequired !== undefined) return reader.problem;
+  if (reader !== undefined)
+    return reader.upstream === undefined
+      ? (reader.problem ?? "no source has answered yet")
+      : undefined;
+  const { whyNot } = writer ?? {};
+  if (whyNot !== undefined) return whyNot.detail;
+  const links = writer?.vitals.peers.length ?? 0;
+  if (links < network.quorum - 1)
+    return `links with ${links} of the ${network.quorum - 1} writers needed`;
+  return role.state.commit.index < (writer?.vitals.quorumCommit ?? 0) - limits.commitLagMax
+    ? "catching up"
+    : undefined;
+}
+
+async function observeDisk({ metrics, dataDirectory }: Epoch): Promise<void> {
+  const { bavail, blocks, bsize } = await statfs(dataDirectory);
+  metrics.diskFree.set(bavail * bsize);
+  metrics.diskSize.set(blocks * bsize);
+}
+
+function observe({ metrics, heads, network, role, writer, reader }: Epoch): void {
+  const { state } = role;
+  metrics.height.set(heads.servedHeight);
+  metrics.protocol.set(state.protocol);
+  metrics.upgradeRequired.set(reader?.upgradeRequired === undefined ? 0 : 1);
+  metrics.commit.set(state.commit.index);
+  metrics.messages.set(state.messages);
+  metrics.pendingUpdates.set(state.pending.size);
+  metrics.logSize.set(heads.newest?.due.size ?? 0);
+  metrics.confirmed.set(
+    heads.newest === undefined ? 0 : leaseOf(heads.newest.note, network.quorum),
+  );
+  const vitals = writer?.vitals;
+  // A writer that became too old must not keep the value from its last epoch.
+  if (reader?.upgradeRequired !== undefined) metrics.signing.reset();
+  if (vitals === undefined) return;
+  const isOut = ({ about, opinion }: (typeof vitals.opinions)[number]): boolean =>
+    opinion !== "ok" || state.convicted.has(about);
+  metrics.writersOut.set(vitals.opinions.filter(isOut).length);
+  metrics.writersOutMax.set(network.writers.length - network.quorum);
+  metrics.round.set(vitals.round);
+  metrics.quorumCommit.set(vitals.quorumCommit);
+  metrics.signing.set({ role: "writer" }, vitals.isSigning ? 1 : 0);
+  metrics.peers.set(vitals.peers.length);
+  metrics.pendingBytes.set(vitals.pendingBytes);
+  metrics.waitingBlocks.set(vitals.own["waitingBlocks"] ?? 0);
+  metrics.graphBlocks.set(vitals.own["graphBlocks"] ?? 0);
+  metrics.view.set(vitals.own["view"] ?? 0);
+  metrics.backlog.set(vitals.backlog);
+  metrics.linkBytes.set(writer?.sentBytes ?? 0);
+}

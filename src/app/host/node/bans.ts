@@ -1,0 +1,21 @@
+import type { Author } from "../../../core/base/index.ts";
+
+const firstMs = 5_000;
+const longestMs = 300_000;
+/** A peer that behaves for this long after a ban starts again at the shortest one, milliseconds. */
+const forgottenMs = 3_600_000;
+
+/** Decides how long a misbehaving peer is refused: each ban is twice as long as the last, up to a bound. */
+export class Bans {
+  /** Bound: one per writer. */
+  readonly #last = new Map<Author, { readonly forMs: number; readonly endMs: number }>();
+
+  /** Records a ban. Returns its length, milliseconds. */
+  next(peer: Author, nowMs: number): number {
+    const last = this.#last.get(peer);
+    const isForgotten = last === undefined || nowMs >= last.endMs + forgottenMs;
+    const forMs = isForgotten ? firstMs : Math.min(2 * last.forMs, longestMs);
+    this.#last.set(peer, { forMs, endMs: nowMs + forMs });
+    return forMs;
+  }
+}

@@ -1,0 +1,222 @@
+import {
+  type Author,
+  defined,
+  type PublicKey,
+  unsupportedProtocol,
+} from "../../../core/base/index.ts";
+import type { Progress } from "../../../core/broadcast/index.ts";
+import type { Network, NetworkParent } from "../../../core/committee/index.ts";
+import type { DetectorChoice } from "../../../core/opinion/index.ts";
+import { FollowerHost, type HostRecovery, WriterHost } from "../../../core/replica/index.ts";
+import { sodiumSigner } from "../../../io/signatures/index.ts";
+import type { Service } from "../../shared/async/index.ts";
+import { Auditor, Challenger } from "../accountability/index.ts";
+import {
+  EpochEnd,
+  Joining,
+  keysNamedBy,
+  markEntered,
+  type RoleKeys,
+  restoreConsents,
+  SplitFollower,
+  whyContested,
+} from "../committee/index.ts";
+import { type Config, splitEndpoint, version } from "../config/index.ts";
+import { Witness } from "../publishing/index.ts";
+import type { Base } from "./base.ts";
+import { type Here, viewOf } from "./here.ts";
+import type { Outside } from "./outside.ts";
+import { Reader } from "./reader.ts";
+import { Writer } from "./writer.ts";
+
+/** A host in one epoch, before it has a role. */
+export interface Basis extends Here, Omit<Base, keyof Here> {
+  /** The same group in the newest epoch that this host knows. */
+  readonly newest: Network;
+  readonly sources: readonly string[];
+  readonly keysDirectory: string;
+  readonly dataDirectory: string;
+  readonly genesisFile: string;
+  /** Ends the host. */
+  readonly fatal: (error: unknown) => void;
+  /**
+   * Has the host go on in the next epoch, or on the way there, without a restart: this one is over, or a later one is
+   * known.
+   */
+  readonly moveOn: () => void;
+}
+
+/** The role of a host in one epoch, and the duties that only this role has. */
+export type Play = {
+  readonly services: readonly Service[];
+  /** Takes another host's report of how far it is. */
+  readonly heard: (url: string, progress: Progress) => void;
+} & (
+  | { readonly role: Writer; readonly writer: Writer; readonly reader: undefined }
+  | { readonly role: Reader; readonly writer: undefined; readonly reader: Reader }
+);
+
+/** Assembles a writer with its keys. Throws KEY_*. */
+export async function playWriter(
+  of: Basis,
+  options: {
+    readonly self: Author;
+    readonly openLinks: Outside["openLinks"];
+    readonly recovery: HostRecovery;
+  },
+): Promise<Play> {
+  const { network, verifier, keysDirectory, log } = of;
+  const { self, recovery, openLinks } = options;
+  const member = defined(network.configuration.members[self], "a writer is a member");
+  const keys = await keysNamedBy(member, keysDirectory);
+  if (!recovery.maySign)
+    log.warn(
+      {},
+      "guard or log cannot vouch for what was signed: following until it is safe to sign",
+    );
+  const writer = new Writer(of, {
+    ...{ self, verifier },
+    machine: writerMachine(of, { self, recovery, keys }),
+    witness: new Witness(of),
+    connect: (to) => openLinks(linkOptions(of, self, to)),
+  });
+  const splits = new SplitFollower({ ...of, writer });
+  const end = new EpochEnd({ ...of, writer });
+  const auditor = new Auditor({ ...of, writer, challenger: new Challenger(of) });
+  writer.events
+    .on("split", (wire, isMine) => void splits.follow(wire, isMine))
+    .on("epoch", () => end.look())
+    .on(
+      "otherEpoch",
+      (peer) => void end.seekAt(defined(network.writers[peer], "a peer is a writer").http),
+    )
+    .on("complete", (changes) => void auditor.published(changes));
+  const heard: Play["heard"] = (url, { epoch }) => end.heard(url, epoch);
+  // A mark beside the keys says that this host signs in this epoch. It must be durable before the first signature.
+  const mark: Service = {
+    start: async () => {
+      const others = network.writers.filter(({ index }) => index !== self);
+      if (network.epoch > 0)
+        await markEntered(
+          keysDirectory,
+          network,
+          others.map(({ http }) => http),
+        );
+    },
+  };
+  return {
+    ...{ role: writer, writer, reader: undefined, heard },
+    services: [mark, writer, { start: () => restoreConsents(of, writer) }, splits, end, auditor],
+  };
+}
+
+function writerMachine(
+  of: Basis,
+  by: { readonly self: Author; readonly recovery: HostRecovery; readonly keys: RoleKeys },
+): WriterHost {
+  const { config, network, verifier, nodeKey } = of;
+  const { self, recovery, keys } = by;
+  return new WriterHost({
+    ...{ network, verifier, recovery },
+    author: self,
+    blockSigner: sodiumSigner(keys.block),
+    cosignSigner: sodiumSigner(keys.cosign),
+    hostSigner: nodeKey.signer,
+    view: viewOf(of),
+    detector: detectorOf(config),
+    isPublishing: config.opinion.publish,
+    pacing: {
+      leaderTimeoutMs: config.consensus.leader_timeout_ms,
+      minRoundMs: config.consensus.min_round_ms,
+    },
+    leaseEveryMs: config.consensus.lease_every_s * 1000,
+    spreading: { way: config.consensus.broadcast },
+    seed: Math.floor(Math.random() * 2 ** 32),
+  });
+}
+
+function detectorOf({ opinion }: Config): DetectorChoice {
+  return {
+    detector: opinion.detector,
+    phi: opinion.phi,
+    suspectAfterMs: opinion.suspect_after_ms,
+    deadAfterMs: opinion.dead_after_ms,
+    suspectAfterRounds: opinion.suspect_after_rounds,
+    deadAfterRounds: opinion.dead_after_rounds,
+    probeEveryMs: opinion.probe_every_ms,
+  };
+}
+
+function linkOptions(
+  { config, network, nodeKey, log, metrics }: Basis,
+  self: Author,
+  writer: Writer,
+): Parameters<Outside["openLinks"]>[0] {
+  const others = network.writers.filter((peer) => peer.index !== self);
+  return {
+    identity: nodeKey,
+    release: version,
+    self,
+    listen: splitEndpoint(config.net.listen),
+    peers: others.map(({ index, nodeKey: key, address }) => ({
+      author: index,
+      nodeKey: key,
+      address,
+    })),
+    events: {
+      // Releases before 0.2.0 do not name themselves.
+      up: (peer, session, release = "0.1.0") => {
+        if (release !== version)
+          log.info({ peer: network.writers[peer]?.name, release }, "a peer runs another release");
+        writer.push({ type: "peer-up", peer, session });
+      },
+      down: (peer, reason) => {
+        log.info({ peer: network.writers[peer]?.name, reason }, "link down");
+        writer.push({ type: "peer-down", peer });
+      },
+      frame: (peer, frame) => writer.pushFrame(peer, frame),
+      refused: (reason) => {
+        metrics.refusedLinks.inc();
+        log.debug({ reason }, "link refused");
+      },
+    },
+  };
+}
+
+/** Assembles a reader. */
+export function playReader(
+  of: Basis,
+  options: {
+    readonly recovery: HostRecovery;
+    readonly until: NetworkParent["at"] | undefined;
+    readonly broadcast: Outside["broadcast"];
+    /**
+     * Administrators who refounded the network while its committee was alive. The host then serves what it has and
+     * follows nobody.
+     */
+    readonly contested: readonly PublicKey[] | undefined;
+  },
+): Play {
+  const { network, verifier, config, neighbours } = of;
+  const { recovery, until, broadcast, contested } = options;
+  const unsupported = unsupportedProtocol(recovery.state);
+  const machine = new FollowerHost({
+    network,
+    verifier,
+    // After a downgrade, the log may have batches that only the later release can execute. They stay there for it.
+    recovery: unsupported === undefined ? recovery : { ...recovery, records: [] },
+    view: viewOf(of),
+    ...(until === undefined ? {} : { until }),
+  });
+  const isFree = config.sync.from.length === 0;
+  const reader = new Reader(of, {
+    ...{ machine, verifier, broadcast, newest: of.newest, moveOn: of.moveOn, sources: of.sources },
+    neighbours: isFree ? neighbours : undefined,
+  });
+  if (contested !== undefined) reader.halt(whyContested(contested));
+  if (unsupported !== undefined) reader.requireUpgrade(unsupported);
+  const mayJoin = config.role === "writer" && unsupported === undefined;
+  const duties = mayJoin ? [new Joining({ ...of, role: reader })] : [];
+  const heard: Play["heard"] = (url, progress) => reader.heard(url, progress);
+  return { role: reader, writer: undefined, reader, heard, services: [reader, ...duties] };
+}

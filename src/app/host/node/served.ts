@@ -1,0 +1,167 @@
+import type { Digest } from "../../../core/base/index.ts";
+import {
+  type MirrorState,
+  missingApprovals,
+  type PendingUpdate,
+} from "../../../core/mirror/index.ts";
+import { BucketError } from "../../../io/ports/index.ts";
+import type { ClockWatch } from "../committee/index.ts";
+import { Offers } from "../content/index.ts";
+import { type NeighbourHost } from "../discovery/index.ts";
+import { type GatewayHost, heightAt, type PendingReport, traceOf } from "../gateway/index.ts";
+import { signedCheckpointOf } from "../signing/index.ts";
+import type { Served } from "./http.ts";
+import { remembered } from "./remembered.ts";
+import type { Basis, Play } from "./roles.ts";
+import { statusOf } from "./status.ts";
+
+/** The duties that answer requests themselves. */
+type Duties = Pick<
+  Served,
+  | "evidence"
+  | "possession"
+  | "audits"
+  | "mirrors"
+  | "changes"
+  | "protocols"
+  | "snapshots"
+  | "refounding"
+  | "splits"
+  | "time"
+  | "shares"
+  | "jointKeys"
+  | "desk"
+  | "approvals"
+  | "fetches"
+  | "waiting"
+  | "ways"
+> & { readonly clocks: ClockWatch | undefined };
+
+/** Creates what the HTTP service sees of a host in one epoch. */
+export function servedBy(of: Basis & Play, { clocks, ...duties }: Duties): Served {
+  const { config, network, archive, store, heads, feed, news, role, writer } = of;
+  const host: Served = {
+    ...{ network, archive, genesisText: of.genesisText, blobs: store.blobs },
+    ...duties,
+    registers: of.registers,
+    neighbours: neighboursOf(of),
+    files: of.files,
+    appendBy: writer === undefined ? "nobody" : config.log.append,
+    get head() {
+      return heads.newest;
+    },
+    get served() {
+      return heads.served;
+    },
+    get servedHeight() {
+      return heads.servedHeight;
+    },
+    get policy() {
+      return role.state.policy;
+    },
+    signedCheckpoint: () => signedCheckpointOf({ ...of, state: store.state }),
+    ...treesOf(of),
+    duplicates: remembered(duplicatesForMs, () => {
+      // The answers count for the next requests.
+      void duties.mirrors.ask();
+      const good = duties.mirrors.rows().filter(({ problem }) => problem === undefined);
+      return good.map(({ url }) => url);
+    }),
+    status: () => statusOf({ ...of, clocks, snapshots: duties.snapshots }),
+    pending: (id) => pendingOf(of, id),
+    follow: (after, wait) => of.follow.after(after, wait),
+    outline: (after) => of.follow.outline(after, writer?.newest()),
+    settled: async (id, wait) => {
+      const isCertified = (): boolean => {
+        // A client whose update lacks approvals is told so at once.
+        const pending = role.state.pending.get(id);
+        if (pending !== undefined && missingOf(role.state, pending) > 0) return true;
+        const outcome = archive.outcome(id);
+        return outcome !== undefined && outcome.leaf < (heads.newest?.due.size ?? 0);
+      };
+      await news.until(isCertified, wait);
+    },
+    nextHead: async (height, wait) => {
+      await news.until(() => (heads.served?.due.height ?? 0) > height, wait);
+    },
+    append: (segment) => role.append(segment),
+    appendOnce: (wire) => role.appendOnce(wire),
+    appended: (client, sequence) => feed.recordAt(client, sequence),
+    tail: (from, signal) => feed.tail(from, signal),
+    trace: () => traceOf(host),
+  };
+  return host;
+}
+
+/** Which heights and trees are served, and where others are. */
+function treesOf({
+  config,
+  network,
+  archive,
+  content,
+  heads,
+  neighbours,
+  registers,
+}: Basis): Required<
+  Pick<
+    GatewayHost,
+    "heightAt" | "named" | "external" | "keeps" | "elsewhere" | "refusal" | "wantBlob"
+  >
+> {
+  const { retainer } = content;
+  return {
+    heightAt: (tsMs) =>
+      heightAt(tsMs, heads.servedHeight, (height) => archive.height(height)?.tsMs ?? 0),
+    // The names in `[http] names` are registers that hold a height.
+    named: async (name) =>
+      config.http.names.includes(name) ? registers.heightOf(name, heads.servedHeight) : undefined,
+    external: config.http.external?.replace(/\/+$/, ""),
+    keeps: (height) => retainer.keeps(height),
+    // Neighbours that hold a tree, or else the writers, which hold all.
+    elsewhere: (tree, path) => {
+      if (retainer.holdings.served.has(tree, path)) return undefined;
+      const near = neighbours.holding(tree, path);
+      return near.length > 0 ? near : network.writers.map(({ http }) => http);
+    },
+    refusal: (error) =>
+      error instanceof BucketError ? { status: 503, code: error.code } : undefined,
+    wantBlob: (blob) => content.wantBlob(blob),
+  };
+}
+
+/** Number of hosts that are offered the same content at once. A reader offers it to more, to spare the writers. */
+const copies = { writer: 2, reader: 4 };
+
+function neighboursOf({ neighbours, store, fetcher, intake, reader }: Basis & Play): NeighbourHost {
+  const { arriving, lists } = fetcher;
+  const offers = new Offers(store.blobs, {
+    ...{ arriving, lists },
+    copies: reader === undefined ? copies.writer : copies.reader,
+    // Few hosts know a reader, but all know the writers.
+    liftsWhenWhole: reader !== undefined,
+  });
+  return {
+    part: (digest, start, end) => arriving.read(digest, start, end),
+    chunksOf: (digest) => intake.listOf(digest) ?? arriving.listOf(digest),
+    offers: (changes, asker, wanted) => offers.of(changes, asker, wanted),
+    answer: (message) => neighbours.answer(message),
+    takes: (name, origin) => neighbours.places.take(name, origin, performance.now()),
+    report: () => neighbours.report(reader?.followed ?? []),
+  };
+}
+
+/** Every answer names other mirrors. Their list is reused for this long, milliseconds. */
+const duplicatesForMs = 5000;
+
+function pendingOf({ network, role, writer }: Basis & Play, id: Digest): PendingReport | undefined {
+  const pending = role.state.pending.get(id);
+  if (pending === undefined) return undefined;
+  const heldBy = [...pending.heldBy].map((author) => network.writers[author]?.name ?? "");
+  const witness = writer?.witnessOf(id);
+  const missing = missingOf(role.state, pending);
+  return { heldBy, missingApprovals: missing, ...(witness === undefined ? {} : { witness }) };
+}
+
+function missingOf({ policy, tsMs }: MirrorState, pending: PendingUpdate): number {
+  return missingApprovals(policy, pending, tsMs);
+}

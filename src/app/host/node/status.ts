@@ -1,0 +1,94 @@
+import { type Author, type PublicKey, toBase64 } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import { decodeLeaf } from "../../../core/mirror/index.ts";
+import type { OpinionView } from "../../../core/replica/index.ts";
+import { type ClockWatch, protocolStatus, type SnapshotDesk } from "../committee/index.ts";
+import { version } from "../config/index.ts";
+import type { HostStatus } from "../gateway/index.ts";
+import type { Basis, Play } from "./roles.ts";
+
+type Present = Basis &
+  Play & { readonly snapshots: SnapshotDesk; readonly clocks: ClockWatch | undefined };
+
+/** Returns what `status.json` says of a host. */
+export function statusOf(of: Present): HostStatus {
+  const { config, network, archive, heads, nodeKey, role, writer, reader } = of;
+  const vitals = writer?.vitals;
+  const { state } = role;
+  const leaf = archive.height(heads.servedHeight)?.leaf;
+  const decoded =
+    leaf === undefined ? undefined : decodeLeaf(archive.leaf(leaf) ?? new Uint8Array(0));
+  return {
+    moniker: config.moniker,
+    role: config.role,
+    nodeKey: nodeKey.publicKey,
+    group: network.group,
+    epoch: network.epoch,
+    height: heads.servedHeight,
+    root: heads.newest === undefined ? "" : toBase64(heads.newest.due.root),
+    logSize: heads.newest?.due.size ?? 0,
+    stateDigest: decoded?.ok && decoded.value.kind === "state" ? decoded.value.state : "",
+    commit: state.commit.index,
+    messages: state.messages,
+    pendingUpdates: state.pending.size,
+    round: vitals?.round,
+    view: vitals?.own["view"],
+    peers: vitals?.peers.map((peer) => network.writers[peer]?.name ?? String(peer)) ?? [],
+    isSigning: vitals?.isSigning,
+    opinions:
+      vitals && opinionsOf(vitals.opinions, state.convicted, { network, self: nodeKey.publicKey }),
+    note: noteOf(of),
+    upstream: reader?.upstream,
+    version,
+    faults: network.faults,
+    protocol: protocolStatus(state),
+  };
+}
+
+/** Why a writer does not sign, or what a host waits for. */
+function noteOf(of: Present): string | undefined {
+  const { writer, reader, snapshots, clocks } = of;
+  if (writer?.hasLeft === true)
+    return "joined a group that splits off, and waits until all its members have signed; see: smalti split show";
+  const returning = writer?.vitals.returning;
+  if (returning !== undefined)
+    return `following until it is safe to sign: ${returning.answers} of ${returning.needed} answers`;
+  const { progress } = snapshots;
+  if (progress !== undefined)
+    return `fetching a snapshot of the state: ${progress.pieces} of ${progress.of} pieces`;
+  return reader?.problem ?? registersNote(of) ?? startingNote(of) ?? clocks?.note;
+}
+
+/** Progress of a new writer that already orders, but still lacks registers. */
+function registersNote({ registers }: Present): string | undefined {
+  const { progress } = registers;
+  return progress && `fetching registers from earlier writers: ${progress.taken} so far`;
+}
+
+/** Says that a host has just started: a writer without links to a quorum yet, or a reader without a source. */
+function startingNote({ network, writer, reader }: Present): string | undefined {
+  if (writer === undefined)
+    return reader?.upstream === undefined ? "starting: no source has answered yet" : undefined;
+  const { peers, opinions } = writer.vitals;
+  const needed = network.quorum - 1;
+  // A host that has an opinion on all others has met them, or waited for long enough.
+  if (peers.length >= needed || opinions.length >= network.writers.length - 1) return undefined;
+  return `starting: links with ${peers.length} of the ${needed} writers needed`;
+}
+
+/** A writer's opinion on each other one: `unknown` if that one has not answered since this host started. */
+function opinionsOf(
+  views: readonly OpinionView[],
+  convicted: ReadonlySet<Author>,
+  { network, self }: { readonly network: Network; readonly self: PublicKey },
+): Readonly<Record<string, string>> {
+  const known = new Map(views.map(({ about, opinion }) => [about, opinion]));
+  return Object.fromEntries(
+    network.writers
+      .filter(({ nodeKey }) => nodeKey !== self)
+      .map(({ index, name }) => [
+        name,
+        convicted.has(index) ? "corrupt" : (known.get(index) ?? "unknown"),
+      ]),
+  );
+}

@@ -1,0 +1,89 @@
+import type { Author, Digest, PublicKey } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
+import { type MirrorState, readUpdate, type SignedUpdate } from "../../../core/mirror/index.ts";
+import { broughtBytesMax, FairQueue } from "../../shared/async/index.ts";
+import type { Before, ContentFetcher, Errands } from "../content/index.ts";
+import type { Archive } from "../store/index.ts";
+import type { Witness } from "./witness.ts";
+
+interface HeldParts {
+  readonly network: Network;
+  readonly verifier: Verifier;
+  readonly archive: Pick<Archive, "outcome">;
+  readonly content: {
+    before(trees: Digest | undefined): Before;
+    readonly unsealer: { contentOf(update: Digest): Promise<void> };
+  };
+  readonly fetcher: Pick<ContentFetcher, "ensure">;
+  readonly errands: Errands;
+  readonly witness: Witness;
+  /** This writer. */
+  readonly self: Author;
+  readonly state: () => MirrorState;
+  /** Says in the order that this writer has the whole update. */
+  readonly say: (id: Digest) => void;
+}
+
+/** Fetches the content of accepted updates, so that this writer can say in the order that it holds them. */
+export class HeldUpdates {
+  readonly #of: HeldParts;
+  /** Bound: `pendingUpdatesMax`, and updates in the own queue; removed when the update is finished. */
+  readonly #held = new Set<Digest>();
+  /** Updates whose content is being fetched. Bound: one per pending update; removed when it is held or finished. */
+  readonly #holding = new Set<Digest>();
+  readonly #inLine = new FairQueue<PublicKey>(broughtBytesMax);
+
+  constructor(of: HeldParts) {
+    this.#of = of;
+  }
+
+  /** After a restart, fetches the updates for which this host's `held` is not ordered yet. */
+  resume(): void {
+    const { verifier, self, state } = this.#of;
+    for (const { wire, heldBy } of state().pending.values()) {
+      const update = readUpdate(wire, undefined, verifier);
+      if (update.ok && !heldBy.has(self)) void this.hold(update.value, self);
+    }
+  }
+
+  /** Forgets an update that was published or refused. */
+  finished(id: Digest): void {
+    this.#held.delete(id);
+  }
+
+  /** Fetches an update, which `author` has for certain. */
+  async hold(update: SignedUpdate, author: Author | undefined): Promise<void> {
+    const { id, record } = update;
+    if (this.#held.has(id) || this.#holding.has(id)) return;
+    this.#holding.add(id);
+    const { publisher, changes } = record;
+    // The publisher claims the size. It counts as at least one, because a line of size 0 would count as idle.
+    await this.#inLine
+      .run(publisher, changes.bytes + 1, () => this.#bring(update, author))
+      .finally(() => this.#holding.delete(id));
+  }
+
+  /** Fetches the content, then says so. Gives up once the update is published or refused. */
+  async #bring(update: SignedUpdate, author: Author | undefined): Promise<void> {
+    const { archive, content, errands, fetcher, network, self, state, witness, say } = this.#of;
+    const { id, record } = update;
+    const hasOutcome = (): boolean => archive.outcome(id) !== undefined;
+    const isThere = author !== undefined && author !== self;
+    const hint = isThere ? network.writers[author]?.http : undefined;
+    await content.unsealer.contentOf(id);
+    await errands.run("hold an update", async () => {
+      const before = content.before(state().trees);
+      const from = { hint, before, isWanted: () => !hasOutcome() };
+      const changes = await fetcher.ensure(record.changes, from);
+      if (changes === undefined) return;
+      // For an update that names a source, `held` also says that this host saw the content there.
+      const isSeen =
+        record.source === undefined || (await witness.see(update, changes, hasOutcome));
+      // The update may have finished meanwhile, or another call may have been faster.
+      if (!isSeen || this.#held.has(id) || hasOutcome()) return;
+      this.#held.add(id);
+      say(id);
+    });
+  }
+}

@@ -1,0 +1,37 @@
+import { type Fault, fail, type PublicKey, type Result } from "../../../core/base/index.ts";
+import { hourMs, hourOf, type MirrorState, mayWrite, quotaOf } from "../../../core/mirror/index.ts";
+
+/** What decides whether a writer takes content from a publisher. */
+export interface RefusingWriter {
+  readonly state: MirrorState;
+  /** Why it takes nothing from others now. */
+  readonly whyNot: Fault | undefined;
+}
+
+/** Returns why a writer takes no content for a tree from a publisher now, if there is a reason. */
+export function publisherRefusal(
+  { whyNot, state }: RefusingWriter,
+  record: Parameters<typeof mayWrite>[1],
+): Result<never> | undefined {
+  if (whyNot !== undefined) return { ok: false, error: whyNot };
+  if (!mayWrite(state.policy, record, Math.max(state.tsMs, Date.now()))) {
+    const key = record.publisher.slice(0, 16);
+    return fail("NOT_PERMITTED", `the key ${key}… may not write the tree "${record.tree}"`);
+  }
+  const quota = quotaOf(state.policy, record.publisher);
+  if (isOverQuota(state, record.publisher, quota))
+    return fail(
+      "OVER_QUOTA",
+      `this publisher has used up its ${quota} updates for the hour that began at ${new Date(state.taken.hour * hourMs).toISOString()}; try again in the next hour, or ask an administrator for more: smalti publisher grant --per-hour`,
+    );
+  return undefined;
+}
+
+/**
+ * Whether a publisher has used up its updates of this hour. The order's clock stands still while nothing is ordered, so
+ * this host's clock counts too.
+ */
+function isOverQuota({ taken, tsMs }: MirrorState, publisher: PublicKey, quota: number): boolean {
+  const hour = hourOf(Math.max(tsMs, Date.now()));
+  return taken.hour === hour && (taken.updates.get(publisher) ?? 0) >= quota;
+}

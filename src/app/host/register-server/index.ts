@@ -1,0 +1,3 @@
+export type { ArrivalProgress } from "./arrival.ts";
+export type { RegisterSeat } from "./register-host.ts";
+export { RegisterDesk } from "./register-host.ts";

@@ -1,0 +1,80 @@
+import { encode, fields, list, natural, read, type Shape } from "../../../core/codec/index.ts";
+import type { Config } from "../config/index.ts";
+
+/** The heights whose content a host keeps. It keeps the directories of all heights. */
+export interface Kept {
+  /** All heights from this one on are kept. */
+  readonly from: number;
+  /** Single heights before `from` that are kept too. */
+  readonly more: ReadonlySet<number>;
+}
+
+export const keepsAll: Kept = { from: 1, more: new Set() };
+
+/** Whether the content of a height is kept. */
+export function isKept({ from, more }: Kept, height: number): boolean {
+  return height >= from || more.has(height);
+}
+
+/** The heights to which the settings are applied. */
+export interface Heights {
+  readonly newest: number;
+  readonly nowMs: number;
+  /** Returns the newest height at or before a time, or 0. */
+  at(tsMs: number): number;
+}
+
+const unitMs = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const;
+const dayMs = 86_400_000;
+
+/**
+ * Returns the height from which on all heights are kept. If the setting is a time span, that is the height which was
+ * the newest at its start.
+ */
+export function keptFrom({ heights }: Config["retain"], { newest, nowMs, at }: Heights): number {
+  const [, count = "", unit] = /^(\d+)([smhd])?$/.exec(heights) ?? [];
+  if (count === "") return 1;
+  const from =
+    unit === undefined
+      ? newest - Number(count) + 1
+      : at(nowMs - Number(count) * unitMs[unit as keyof typeof unitMs]);
+  return Math.max(1, Math.min(from, newest));
+}
+
+/** Returns the kept heights: all recent ones, the last one of each recent day and month, and those with a name. */
+export function keptHeights(
+  retain: Config["retain"],
+  heights: Heights,
+  named: Iterable<number>,
+): Kept {
+  const from = keptFrom(retain, heights);
+  const more = new Set<number>();
+  const add = (height: number): void => {
+    if (height >= 1 && height < from) more.add(height);
+  };
+  for (const height of named) add(height);
+  const today = Math.floor(heights.nowMs / dayMs) * dayMs;
+  for (let day = 0; day < retain.daily; day++) add(heights.at(today - day * dayMs - 1));
+  const now = new Date(heights.nowMs);
+  for (let month = 0; month < retain.monthly; month++)
+    add(heights.at(Date.UTC(now.getUTCFullYear(), now.getUTCMonth() - month) - 1));
+  return { from, more };
+}
+
+export function encodeKept({ from, more }: Kept): Uint8Array {
+  return encode([from, [...more].sort((a, b) => a - b)]);
+}
+
+const keptShape: Shape<Kept> = (value, what) => {
+  const [from, more] = fields(2)(value, what);
+  return {
+    from: natural()(from, `${what}.from`),
+    more: new Set(list(natural(), 1_000_000)(more, `${what}.more`)),
+  };
+};
+
+/** Decodes what {@link encodeKept} wrote. Without a valid value, all heights are kept. */
+export function decodeKept(stored: Uint8Array | undefined): Kept {
+  const kept = stored === undefined ? undefined : read(stored, keptShape, "kept heights");
+  return kept?.ok === true ? kept.value : keepsAll;
+}

@@ -1,0 +1,378 @@
+import {
+  assert,
+  type Digest,
+  type Height,
+  type PublicKey,
+  readBigEndian,
+  toBase64,
+  toHex,
+} from "../../../core/base/index.ts";
+import { lineageOf, type Network } from "../../../core/committee/index.ts";
+import { type HashReader, inclusionProof } from "../../../core/crypto/index.ts";
+import {
+  type ConvictionRecord,
+  type Descent,
+  DirectoryStore,
+  type DueRecord,
+  decodeConviction,
+  decodeDue,
+  decodeHeightRecord,
+  decodeLeaf,
+  decodeOutcome,
+  descend,
+  type Entry,
+  encodeStateBody,
+  type HeightRecord,
+  hashedPath,
+  lookup,
+  type NodeReader,
+  type OutcomeRecord,
+  placeIn,
+  policyDigest,
+  type SkipLeaf,
+  stateDigest,
+  stateKeys,
+} from "../../../core/mirror/index.ts";
+import { nodesOnTheWay, type PathProof, type Refounding } from "../../../core/proof/index.ts";
+import type { StateStore } from "../../../io/ports/index.ts";
+import { skipIn } from "./known-skips.ts";
+import { stateIn } from "./stored-state.ts";
+
+/** A certified checkpoint of this host's own log. */
+export interface CertifiedHead {
+  readonly due: DueRecord;
+  readonly note: string;
+}
+
+/** The last commit under a checkpoint. A network that lost its committee can go on from there. */
+type LastCommit = Pick<Refounding, "note" | "leafIndex" | "leaf" | "hashes">;
+
+/** All trees at one height. */
+export type PinnedTrees = Pick<HeightRecord, "height" | "trees" | "tsMs">;
+
+/** What the leaf of a state names, and when its height was made. */
+type StateOf = Pick<HeightRecord, "height" | "trees" | "policy" | "tsMs">;
+type StateAt = StateOf & { readonly leafIndex: number };
+
+/** Proves that the state of a height is in a certified log, as JSON. Binary fields are base64. */
+export interface HeadProof {
+  readonly height: number;
+  /** Canonical state body: height, trees, policy, configuration. */
+  readonly body: string;
+  readonly tsMs: number;
+  readonly leafIndex: number;
+  readonly leaf: string;
+  readonly proof: readonly string[];
+  readonly checkpoint: string;
+}
+
+/** Answers questions about the past from the state store. */
+export class Archive {
+  readonly #state: StateStore;
+  readonly #network: Network | undefined;
+
+  /** `network` is needed only for proofs of states, because a state names the configuration of its epoch. */
+  constructor(state: StateStore, network?: Network) {
+    this.#state = state;
+    this.#network = network;
+  }
+
+  /** The digest of the configuration that the state at a leaf names. */
+  #configurationAt(leaf: number): Digest | undefined {
+    const lineage = this.#network === undefined ? [] : lineageOf(this.#network);
+    const at = lineage.findIndex((_, i) => leaf < (lineage[i + 1]?.parent?.at.size ?? Infinity));
+    return lineage[at]?.configurationDigest;
+  }
+
+  /** The newest certified checkpoint. */
+  certified(): CertifiedHead | undefined {
+    for (const head of this.checkpoints()) return head;
+    return undefined;
+  }
+
+  /** Yields the stored certified checkpoints, newest first. */
+  *checkpoints(): Generator<CertifiedHead> {
+    const [start, end] = [stateKeys.checkpoint(0), stateKeys.checkpoint(2 ** 47)];
+    for (const [key, value] of this.#state.range({ start, end, reverse: true })) {
+      const stored = this.#state.get(stateKeys.due(Number.parseInt(key.slice(2), 16)));
+      const due = stored === undefined ? undefined : decodeDue(stored);
+      if (due?.ok) yield { due: due.value, note: Buffer.from(value).toString() };
+    }
+  }
+
+  /** Returns the newest due checkpoint whose height is at most `height`. */
+  dueUpTo(height: number): DueRecord | undefined {
+    const [start, end] = [stateKeys.due(0), stateKeys.due(2 ** 47)];
+    for (const [, value] of this.#state.range({ start, end, reverse: true })) {
+      const due = decodeDue(value);
+      if (due.ok && due.value.height <= height) return due.value;
+    }
+    return undefined;
+  }
+
+  keepCheckpoint(size: number, note: string): void {
+    this.#state.write([[stateKeys.checkpoint(size), Buffer.from(note)]]);
+  }
+
+  height(height: number): HeightRecord | undefined {
+    const stored = this.#state.get(stateKeys.height(height));
+    const record = stored === undefined ? undefined : decodeHeightRecord(stored);
+    return record?.ok ? record.value : undefined;
+  }
+
+  /** Yields the heights below `below`, newest first. */
+  *heights(below: number): Generator<HeightRecord> {
+    const range = { start: stateKeys.height(0), end: stateKeys.height(below), reverse: true };
+    for (const [, value] of this.#state.range(range)) {
+      const record = decodeHeightRecord(value);
+      if (record.ok) yield record.value;
+    }
+  }
+
+  outcome(id: Digest): OutcomeRecord | undefined {
+    const stored = this.#state.get(stateKeys.update(id));
+    const record = stored === undefined ? undefined : decodeOutcome(stored);
+    return record?.ok ? record.value : undefined;
+  }
+
+  /** Returns what is proven against a host. */
+  conviction(key: PublicKey): ConvictionRecord | undefined {
+    const stored = this.#state.get(stateKeys.conviction(key));
+    const record = stored === undefined ? undefined : decodeConviction(stored);
+    return record?.ok ? record.value : undefined;
+  }
+
+  /** Whether a host is convicted and was not pardoned. */
+  isConvicted(key: PublicKey): boolean {
+    return this.conviction(key)?.pardon === "";
+  }
+
+  *convictions(): Generator<readonly [PublicKey, ConvictionRecord]> {
+    for (const [key, value] of this.#state.range({ start: "x/", end: "x0" })) {
+      const record = decodeConviction(value);
+      if (record.ok) yield [key.slice(2) as PublicKey, record.value];
+    }
+  }
+
+  /** Yields all ordered proofs of misbehaviour with their ids. */
+  *evidence(): Generator<readonly [Digest, Uint8Array]> {
+    for (const [key, value] of this.#state.range({ start: "e/", end: "e0" }))
+      yield [key.slice(2) as Digest, value];
+  }
+
+  proofOfMisdeed(id: Digest): Uint8Array | undefined {
+    return this.#state.get(stateKeys.evidence(id));
+  }
+
+  /** Returns the skips with leaf indexes from `from` up to but excluding `to`, each after its index. */
+  skips({
+    from,
+    to,
+    limit,
+  }: Readonly<Record<"from" | "to" | "limit", number>>): (readonly [number, SkipLeaf])[] {
+    if (from >= to) return [];
+    const range = { start: stateKeys.skip(from), end: stateKeys.skip(to), limit };
+    return Array.from(this.#state.range(range), ([key, value]) => [
+      Number.parseInt(key.slice(2), 16),
+      skipIn(value),
+    ]);
+  }
+
+  leaf(index: number): Uint8Array | undefined {
+    return this.#state.get(stateKeys.leaf(index));
+  }
+
+  /** Reads the hash of the complete subtree number `index` of 2^`level` leaves. Throws if it is not stored. */
+  get hashes(): HashReader {
+    return (level, index) => {
+      const hash = this.#state.get(stateKeys.hash(level, index));
+      assert(hash !== undefined, `log hash ${level}/${index} is there`);
+      return hash;
+    };
+  }
+
+  /** Returns the base64 hashes from a leaf to the root of the log of `size` leaves. */
+  inclusion(leaf: number, size: number): readonly string[] {
+    return inclusionProof(leaf, size, this.hashes).map(toBase64);
+  }
+
+  /** Returns the note of the certified checkpoint of exactly `size` leaves, if it is stored. */
+  checkpoint(size: number): string | undefined {
+    const note = this.#state.get(stateKeys.checkpoint(size));
+    return note === undefined ? undefined : Buffer.from(note).toString();
+  }
+
+  /** Returns the last commit under a checkpoint: its leaf, and the hashes up to the root. */
+  lastCommit({ due, note }: CertifiedHead): LastCommit | undefined {
+    const { size } = due;
+    for (let index = size - 1; index >= 0; index--) {
+      const leaf = this.leaf(index);
+      const read = leaf && decodeLeaf(leaf);
+      if (leaf === undefined || read?.ok !== true) return undefined;
+      if (read.value.kind !== "commit") continue;
+      return { note, leafIndex: index, leaf, hashes: inclusionProof(index, size, this.hashes) };
+    }
+    return undefined;
+  }
+
+  /**
+   * Returns a proof of what is at `TREE/path` at a height, which can be verified offline; `undefined` if the height is
+   * not under the checkpoint.
+   */
+  pathProof(height: number, path: string, head: CertifiedHead): PathProof | undefined {
+    const record = this.height(height);
+    return record && this.#pathProofAt(path, { ...record, leafIndex: record.leaf }, head);
+  }
+
+  /** Does the same for the newest state under a checkpoint. The leaf in its proof is the last one of that log. */
+  newestPathProof(path: string, head: CertifiedHead): PathProof | undefined {
+    const state = this.#newestState(head);
+    return state && this.#pathProofAt(path, state, head);
+  }
+
+  #pathProofAt(
+    path: string,
+    { leafIndex, height, trees, policy }: Omit<StateAt, "tsMs">,
+    head: CertifiedHead,
+  ): PathProof | undefined {
+    const leaf = this.leaf(leafIndex);
+    if (leaf === undefined || leafIndex >= head.due.size) return undefined;
+    const configuration = this.#configurationAt(leafIndex);
+    return {
+      path,
+      leaf,
+      leafIndex,
+      hashes: inclusionProof(leafIndex, head.due.size, this.hashes),
+      body: encodeStateBody({ height, trees, policy, configuration }),
+      nodes: nodesOnTheWay(this.nodes, trees, path.split("/")),
+      note: head.note,
+    };
+  }
+
+  /** Returns what a client needs to trust a height; `undefined` if the height is not under the checkpoint. */
+  proof(height: number, head: CertifiedHead): HeadProof | undefined {
+    const record = this.height(height);
+    return record && this.#proofAt(record.leaf, record, head);
+  }
+
+  /** Does the same for the newest state under a checkpoint. Every certified log ends with the leaf of its state. */
+  newestProof(head: CertifiedHead): HeadProof | undefined {
+    const state = this.#newestState(head);
+    return state && this.#proofAt(state.leafIndex, state, head);
+  }
+
+  #newestState(head: CertifiedHead): StateAt | undefined {
+    const leafIndex = head.due.size - 1;
+    const leaf = this.leaf(leafIndex);
+    const named = leaf === undefined ? undefined : decodeLeaf(leaf);
+    if (!named?.ok || named.value.kind !== "state") return undefined;
+    const { state, height, tsMs } = named.value;
+    const record = this.height(height);
+    if (record === undefined && height > 0) return undefined;
+    for (const policy of this.#policiesAt(height)) {
+      const made = { height, trees: record?.trees, policy, tsMs: record?.tsMs ?? tsMs };
+      const configuration = this.#configurationAt(leafIndex);
+      if (stateDigest({ ...made, configuration }) === state) return { ...made, leafIndex };
+    }
+    return undefined;
+  }
+
+  /** Digests of the policies under which a height was the newest. The policy changes with the administrators. */
+  *#policiesAt(height: Height): Generator<Digest> {
+    const latest = this.#state.get(stateKeys.latestPolicy(height));
+    if (latest !== undefined) yield toHex(latest) as Digest;
+    const record = this.height(height);
+    if (record !== undefined) yield record.policy;
+    // Earlier releases did not keep the latest one.
+    const certified = stateIn(this.#state, stateKeys.certifiedState);
+    if (certified !== undefined) yield policyDigest(certified.policy);
+  }
+
+  #proofAt(
+    leafIndex: number,
+    { height, trees, policy, tsMs }: StateOf,
+    head: CertifiedHead,
+  ): HeadProof | undefined {
+    const leaf = this.leaf(leafIndex);
+    if (leaf === undefined || leafIndex >= head.due.size) return undefined;
+    const configuration = this.#configurationAt(leafIndex);
+    return {
+      height,
+      body: toBase64(encodeStateBody({ height, trees, policy, configuration })),
+      tsMs,
+      leafIndex,
+      leaf: toBase64(leaf),
+      proof: this.inclusion(leafIndex, head.due.size),
+      checkpoint: head.note,
+    };
+  }
+
+  get nodes(): NodeReader {
+    return (root) => this.#state.get(stateKeys.node(root));
+  }
+
+  get directories(): DirectoryStore {
+    return new DirectoryStore(this.nodes, () => undefined);
+  }
+
+  entry(record: PinnedTrees, tree: string, names: readonly string[]): Entry | undefined {
+    return lookup(this.directories, record.trees, [tree, ...names]);
+  }
+
+  /** Follows `TREE/path` as far as directories lead. */
+  descend(record: PinnedTrees, path: readonly string[]): Descent {
+    return descend(this.directories, record.trees, path);
+  }
+
+  /** Returns the order time, milliseconds, at which a path last changed as of `height`. */
+  changedMs(tree: string, path: string, height: number): number | undefined {
+    const hashed = hashedPath(tree, path);
+    const start = stateKeys.history(hashed, 0);
+    const range = { start, end: stateKeys.history(hashed, height + 1), reverse: true, limit: 1 };
+    for (const [, value] of this.#state.range(range)) return readBigEndian(value);
+    return undefined;
+  }
+
+  /**
+   * Returns the first and the last height at which `TREE/path` was as it was at `height`. `from` is unknown for what is
+   * older than the data of this host, and there is no `until` for what never changed since.
+   */
+  lifeOf(path: string, height: number): { readonly from?: number; readonly until?: number } {
+    const [tree = ""] = path.split("/");
+    const hashed = hashedPath(tree, path.slice(tree.length + 1));
+    const heightIn = ([key]: readonly [string, Uint8Array]): number =>
+      Number.parseInt(key.slice(-12), 16);
+    const [start, now, end] = [0, height + 1, 2 ** 47].map((one) => stateKeys.history(hashed, one));
+    const before = { start: start ?? "", end: now ?? "", reverse: true, limit: 1 };
+    const [last] = this.#state.range(before);
+    const [next] = this.#state.range({ start: now ?? "", end: end ?? "", limit: 1 });
+    return {
+      ...(last === undefined ? {} : { from: heightIn(last) }),
+      ...(next === undefined ? {} : { until: heightIn(next) - 1 }),
+    };
+  }
+
+  /** Returns one byte for each client record of a commit: 1 if the record was new, 0 if it was a repetition. */
+  appended(commit: number): Uint8Array {
+    return this.#state.get(stateKeys.appended(commit)) ?? new Uint8Array(0);
+  }
+
+  /** Returns where a client's numbered record is in the total order, while its number is remembered. */
+  placeOf(client: PublicKey, sequence: number): ReturnType<typeof placeIn> {
+    return placeIn(this.#state.get(stateKeys.appender(client)), sequence);
+  }
+
+  /** Returns the commit that contains application message `index`, and the index of the first message in it. */
+  messageCommit(index: number): { readonly commit: number; readonly first: number } | undefined {
+    const range = {
+      start: stateKeys.messages(0),
+      end: stateKeys.messages(index + 1),
+      reverse: true,
+      limit: 1,
+    };
+    for (const [key, value] of this.#state.range(range)) {
+      return { commit: readBigEndian(value), first: Number.parseInt(key.slice(2), 16) };
+    }
+    return undefined;
+  }
+}

@@ -1,0 +1,119 @@
+import { assert, defined, equalBytes } from "../../../../core/base/index.ts";
+import { lineageOf, type Network } from "../../../../core/committee/index.ts";
+import { inclusionProof, rootOf } from "../../../../core/crypto/index.ts";
+import { encodeState, keySpaces, padded, stateKeys } from "../../../../core/mirror/index.ts";
+import { encodeHop, type Trust, walkHops } from "../../../../core/proof/index.ts";
+import { successorState } from "../../../../core/replica/index.ts";
+import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
+import { logKeys, logSpaces } from "../keys.ts";
+import { stateIn } from "../stored-state.ts";
+
+/** The second-to-last leaf of an epoch names the next epoch. The last one is the state, as at every checkpoint. */
+const leafFromEnd = 2;
+
+/** Returns the hop out of an epoch, if this host has reached the end of the epoch and a quorum certified it. */
+export function hopAtEnd(store: StateStore, { group, epoch }: Network): Uint8Array | undefined {
+  const state = stateIn(store);
+  const next = state?.membership.next;
+  if (state === undefined || next === undefined) return undefined;
+  const { size } = state.log;
+  const note = store.get(stateKeys.checkpoint(size));
+  if (note === undefined) return undefined;
+  const leafIndex = size - leafFromEnd;
+  const leaf = store.get(stateKeys.leaf(leafIndex));
+  assert(leaf !== undefined, "the log's own leaves are there");
+  const hashes = inclusionProof(leafIndex, size, (level, index) => {
+    const hash = store.get(stateKeys.hash(level, index));
+    assert(hash !== undefined, "and its hashes");
+    return hash;
+  });
+  const text = Buffer.from(note).toString();
+  return encodeHop({ group, epoch, note: text, leafIndex, leaf, hashes, configuration: next });
+}
+
+/** Yields the stored hops of a group, oldest first. */
+export function* hopsIn(
+  store: Pick<StateStore, "range">,
+  { group }: Pick<Network, "group">,
+  from = 0,
+): Generator<Uint8Array> {
+  const range = { start: stateKeys.hop(group, from), end: `${keySpaces.hop}/${group}0` };
+  for (const [, wire] of store.range(range)) yield wire;
+}
+
+/** Stores the hop out of an epoch. Everything after that epoch is verified through it. */
+export function keepHop(
+  store: Pick<StateStore, "write">,
+  { group, epoch }: Pick<Network, "group" | "epoch">,
+  wire: Uint8Array,
+): void {
+  store.write([[stateKeys.hop(group, epoch), wire]]);
+}
+
+/** Returns the network in the newest epoch to which the stored hops lead. */
+export function inNewestEpoch(store: Pick<StateStore, "range">, trust: Trust): Network {
+  return walkHops(trust, hopsIn(store, trust.network, trust.network.epoch));
+}
+
+/** Whether the stored state ends exactly where an epoch or group begins, so that this host can go on in it. */
+export function hasReached(store: StateStore, { parent, group }: Network): boolean {
+  if (parent === undefined) return false;
+  const { at, network } = parent;
+  const isEpoch = network.group === group && parent.at.refounded === undefined;
+  const state = stateIn(store, isEpoch ? stateKeys.mirror : stateKeys.certifiedState);
+  if (state === undefined || (isEpoch && state.membership.next === undefined)) return false;
+  return state.log.size === at.size && equalBytes(rootOf(state.log), at.root);
+}
+
+/**
+ * Returns the writes that turn the data of an epoch into those of the next one. Throws STORAGE_BEFORE_EPOCH if this
+ * host has not reached the end of the epoch before.
+ */
+export function successorWrites(
+  store: StateStore,
+  network: Network,
+): (readonly [string, Uint8Array | undefined])[] {
+  const state = stateIn(store);
+  const at = network.parent?.at;
+  if (state === undefined || !hasReached(store, network))
+    throw new StorageError(
+      "STORAGE_BEFORE_EPOCH",
+      `epoch ${network.epoch} begins at ${at?.size ?? "?"} leaves of the log, but the data of this host end at ${state?.log.size ?? 0}; remove the directories "state" and "log" to follow the network from the beginning`,
+    );
+  const begun = encodeState(successorState(state, network));
+  const beyond = [logSpaces.batch, logSpaces.certificate].flatMap((space) => {
+    const start = `${space}/${padded(state.commit.index + 1)}`;
+    return [...store.range({ start, end: `${space}0` })].map(([key]) => [key, undefined] as const);
+  });
+  return [
+    // What the old committee ordered beyond its last commit is void.
+    ...beyond,
+    [logKeys.newest, undefined],
+    // If this committee never certifies anything, the network can be refounded from here.
+    [stateKeys.certifiedState, begun],
+    [stateKeys.mirror, begun],
+  ];
+}
+
+/**
+ * Returns the protocols that read the batches of a network: one for each of its epochs and groups, up to its last
+ * batch.
+ */
+export function stagesOf(
+  network: Network,
+): readonly { readonly last: number; readonly protocol: Network["consensus"] }[] {
+  const lineage = lineageOf(network);
+  return lineage.map(({ consensus: protocol }, i) => ({
+    last: lineage[i + 1]?.parent?.at.commit.index ?? Number.POSITIVE_INFINITY,
+    protocol,
+  }));
+}
+
+/** Returns the protocol that reads the batch at an index. */
+export function protocolAt(
+  stages: ReturnType<typeof stagesOf>,
+  index: number,
+): Network["consensus"] {
+  const stage = stages.find(({ last }) => index <= last);
+  return defined(stage, "the last stage has no end").protocol;
+}

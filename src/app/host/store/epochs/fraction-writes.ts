@@ -1,0 +1,111 @@
+import { bigEndian, equalBytes, type Result, readBigEndian } from "../../../../core/base/index.ts";
+import type { Network } from "../../../../core/committee/index.ts";
+import { rootOf } from "../../../../core/crypto/index.ts";
+import {
+  decodeConviction,
+  decodeOutcome,
+  decodeSnapshotRecord,
+  encodeState,
+  keySpaces,
+  type MirrorState,
+  padded,
+  stateKeys,
+} from "../../../../core/mirror/index.ts";
+import { refoundedState } from "../../../../core/replica/index.ts";
+import { fractionState } from "../../../../core/split/index.ts";
+import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
+import { logKeys, logSpaces } from "../keys.ts";
+import { stateIn } from "../stored-state.ts";
+
+type Writes = (readonly [string, Uint8Array | undefined])[];
+
+/**
+ * Returns the writes that turn the data of a network into those of a group that split from it, or of the refounded
+ * network. They restore the state at the common checkpoint, add the leaf that records the event, and remove everything
+ * later. Throws STORAGE_BEFORE_SPLIT if the state at the checkpoint is not stored.
+ */
+export function fractionWrites(store: StateStore, network: Network): Writes {
+  const certified = stateIn(store, stateKeys.certifiedState);
+  const at = network.parent?.at;
+  const isThere =
+    certified !== undefined &&
+    certified.log.size === at?.size &&
+    equalBytes(rootOf(certified.log), at.root);
+  if (!isThere)
+    throw new StorageError(
+      "STORAGE_BEFORE_SPLIT",
+      `the group begins at ${at?.size ?? "?"} leaves of the log, but the newest certified state of this host has ${certified?.log.size ?? 0}; remove the directories "state" and "log" to follow the group from the beginning, as a reader`,
+    );
+  const isRefounded = at.refounded !== undefined;
+  const begin = isRefounded ? refoundedState : fractionState;
+  const { state, writes } = begin(certified, network);
+  return [
+    ...[...removals(store, certified, isRefounded)].map((key) => [key, undefined] as const),
+    ...writes,
+    [stateKeys.mirror, encodeState(state)],
+    // Clients get this checkpoint until the new committee has certified another one.
+    [stateKeys.checkpoint(at.size), Buffer.from(at.note)],
+    [logKeys.newest, undefined],
+    // New hosts of a refounded network begin with a snapshot of an earlier epoch.
+    ...(isRefounded
+      ? []
+      : ([[logKeys.snapshot], [logKeys.made]] as const).map(([key]) => [key, undefined] as const)),
+    ...completeWrites(store, state.height),
+  ];
+}
+
+/** Lowers the newest complete height to `height`, the newest one that is left. */
+function completeWrites(store: StateStore, height: number): Writes {
+  const complete = store.get(stateKeys.complete);
+  if (complete === undefined || readBigEndian(complete) <= height) return [];
+  return [[stateKeys.complete, bigEndian(height, 6)]];
+}
+
+/** Yields the keys of what the old group did after the checkpoint. */
+function* removals(store: StateStore, state: MirrorState, isSameGroup: boolean): Generator<string> {
+  const { height, log, commit, messages, tsMs } = state;
+  const after: readonly (readonly [string, number])[] = [
+    [keySpaces.height, height + 1],
+    [keySpaces.leaf, log.size],
+    [keySpaces.skip, log.size],
+    [keySpaces.due, log.size + 1],
+    [keySpaces.checkpoint, log.size + 1],
+    [logSpaces.batch, commit.index + 1],
+    [logSpaces.certificate, commit.index + 1],
+    [keySpaces.messages, messages],
+  ];
+  for (const [kind, from] of after) yield* keysFrom(store, `${kind}/${padded(from)}`, `${kind}0`);
+  const isLater: readonly (readonly [string, (key: string, value: Uint8Array) => boolean])[] = [
+    [keySpaces.update, (_, value) => leafOf(decodeOutcome(value)) >= log.size],
+    // A new group starts without convictions: after the checkpoint some members knew of proofs that others did not.
+    [
+      keySpaces.conviction,
+      (_, value) => !isSameGroup || leafOf(decodeConviction(value)) >= log.size,
+    ],
+    [keySpaces.readerProof, () => true],
+    // A new group counts its epochs from the beginning.
+    [
+      keySpaces.snapshot,
+      (_, value) => !isSameGroup || leafOf(decodeSnapshotRecord(value)) >= log.size,
+    ],
+    [keySpaces.seal, () => !isSameGroup],
+    [keySpaces.jointKey, () => !isSameGroup],
+    // Clients of the broadcast are forgotten in any case.
+    [keySpaces.appender, () => true],
+    [keySpaces.appenderTurn, () => true],
+    [keySpaces.history, (key) => Number.parseInt(key.slice(key.lastIndexOf("/") + 1), 16) > height],
+    // The last change of such a path is then looked up in its history.
+    [keySpaces.lastChange, (_, value) => readBigEndian(value) > tsMs],
+  ];
+  for (const [kind, isGone] of isLater)
+    for (const [key, value] of store.range({ start: `${kind}/`, end: `${kind}0` }))
+      if (isGone(key, value)) yield key;
+}
+
+function leafOf(record: Result<{ readonly leaf: number }>): number {
+  return record.ok ? record.value.leaf : 0;
+}
+
+function* keysFrom(store: StateStore, start: string, end: string): Generator<string> {
+  for (const [key] of store.range({ start, end })) yield key;
+}

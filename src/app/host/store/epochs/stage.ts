@@ -1,0 +1,114 @@
+import { type Author, fail, type PublicKey, type Result } from "../../../../core/base/index.ts";
+import { lineageOf, type Network, type NetworkParent } from "../../../../core/committee/index.ts";
+import type { Verifier } from "../../../../core/crypto/index.ts";
+import { hopTo } from "../../../../core/proof/index.ts";
+import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
+import { hasReached, hopAtEnd, inNewestEpoch, keepHop } from "./epoch-end.ts";
+import { isAt, type StoredStage, stageIn } from "./stored-stage.ts";
+
+/** The group and epoch in which a host runs now, and its role there. */
+export interface Stage {
+  readonly network: Network;
+  /** The network in the newest epoch that this host knows. */
+  readonly newest: Network;
+  /** This host's index among the writers; `undefined` if it only follows. */
+  readonly self: Author | undefined;
+  /** Where the epoch or group ends for this host; `undefined` for the newest one. */
+  readonly until: NetworkParent["at"] | undefined;
+}
+
+/** What determines the stage of a host. */
+export interface StageOf {
+  /** The network of the genesis, after the splits that the operator followed. */
+  readonly chosen: Network;
+  readonly state: StateStore;
+  readonly verifier: Verifier;
+  readonly role: "writer" | "reader";
+  readonly nodeKey: PublicKey;
+}
+
+/**
+ * Returns the network in the newest epoch that this host knows. If the data end with an epoch, it stores the hop into
+ * the next one first.
+ */
+export function newestKnown({
+  chosen,
+  state,
+  verifier,
+}: Pick<StageOf, "chosen" | "state" | "verifier">): Network {
+  const newest = inNewestEpoch(state, { network: chosen, verifier });
+  const here = stageIn(state);
+  if (here === undefined || !isAt(here, newest)) return newest;
+  const hop = hopAtEnd(state, newest);
+  if (hop === undefined) return newest;
+  const next = hopTo({ network: newest, verifier }, hop);
+  if (!next.ok)
+    throw new StorageError(
+      "STORAGE_STATE_CORRUPT",
+      `the stored end of epoch ${newest.epoch} does not lead into the next one: ${next.error.detail}`,
+    );
+  keepHop(state, newest, hop);
+  return next.value;
+}
+
+/**
+ * Determines the stage from the data of a host. If they have reached the end of an epoch, the host goes on in the next
+ * one. Otherwise it first follows up to that end, whatever its role is.
+ */
+export function stageOf(of: StageOf): Stage {
+  const { state, role, nodeKey } = of;
+  const newest = newestKnown(of);
+  const lineage = lineageOf(newest);
+  const here = stageIn(state);
+  const found = here === undefined ? -1 : lineage.findIndex((one) => isAt(here, one));
+  // A writer with an empty directory, in a group that began with a split, is refused when the store is bound.
+  const isLate = here === undefined && role === "writer" && newest.parent !== undefined;
+  const at = isLate && newest.epoch === 0 ? lineage.length - 1 : Math.max(0, found);
+  const next = lineage[at + 1];
+  const reached = next !== undefined && hasReached(state, next) ? at + 1 : at;
+  const network = lineage[reached] ?? newest;
+  const member = network.writers.find((writer) => writer.nodeKey === nodeKey)?.index;
+  const self = network === newest && role === "writer" ? member : undefined;
+  return { network, newest, self, until: lineage[reached + 1]?.parent?.at };
+}
+
+/** Whether the data have reached the end of this stage, so that nothing is left to follow in it. */
+export function isPassed(
+  state: StateStore,
+  { network, newest }: Pick<Stage, "network" | "newest">,
+): boolean {
+  const lineage = lineageOf(newest);
+  const next = lineage[lineage.findIndex((one) => isAt(one, network)) + 1];
+  return next !== undefined && next !== network && hasReached(state, next);
+}
+
+/** The position of a follower: its group and epoch, the newest epoch that it knows, and its last batch. */
+export interface FollowedStage {
+  readonly group: StoredStage["group"];
+  readonly epoch: number;
+  readonly known: number;
+  readonly commit: number;
+}
+
+/**
+ * Returns a fault if a follower must learn what became of its group or epoch before a host of this network can serve
+ * it. Faults: OTHER_GROUP, OTHER_EPOCH.
+ */
+export function stageFault(network: Network, asked: FollowedStage): Result<never> | undefined {
+  const { group, epoch, known, commit } = asked;
+  const lineage = lineageOf(network);
+  const at = lineage.findIndex((one) => isAt(asked, one));
+  const isSameGroup = group === network.group;
+  if (at < 0 && isSameGroup)
+    return fail("OTHER_EPOCH", `this host is in epoch ${network.epoch}, not in ${epoch}`);
+  const next = lineage[at + 1];
+  const isBefore = at >= 0 && commit < (next?.parent?.at.commit.index ?? Number.POSITIVE_INFINITY);
+  const isKnown = next?.group !== group || known > epoch;
+  if (isBefore && isKnown) return undefined;
+  return isSameGroup || next?.group === group
+    ? fail("OTHER_EPOCH", `epoch ${epoch} has ended; see /.smalti/epochs`)
+    : fail(
+        "OTHER_GROUP",
+        "this host follows another group; see /.smalti/splits.json for what became of yours",
+      );
+}

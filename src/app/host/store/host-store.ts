@@ -1,0 +1,480 @@
+import { constants } from "node:fs";
+import { join } from "node:path";
+import {
+  type Author,
+  assert,
+  bigEndian,
+  defined,
+  limits,
+  type Result,
+  unreachable,
+} from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import type { LogRecord, Protocol, RecordName } from "../../../core/consensus/index.ts";
+import {
+  decodeState,
+  encodeState,
+  type MirrorState,
+  stateKeys,
+} from "../../../core/mirror/index.ts";
+import {
+  type Guard,
+  type HostEffect,
+  type HostRecord,
+  type HostRecovery,
+  initialState,
+} from "../../../core/replica/index.ts";
+import type { GuardFile } from "../../../io/files/index.ts";
+import {
+  type BlobStore,
+  type FileSystem,
+  type Position,
+  type RecordLog,
+  type StateStore,
+  StorageError,
+} from "../../../io/ports/index.ts";
+import { stagesOf, successorWrites } from "./epochs/epoch-end.ts";
+import type { EpochTrail } from "./epochs/epoch-trail.ts";
+import { fractionWrites } from "./epochs/fraction-writes.ts";
+import { readJoin, writeJoin } from "./epochs/join-file.ts";
+import { SnapshotFiles } from "./epochs/snapshot-files.ts";
+import { type EndedState, endedState } from "./epochs/state-transfer.ts";
+import { isAt, type StoredStage, stageBytes, stageIn } from "./epochs/stored-stage.ts";
+import { logKeys } from "./keys.ts";
+import { KnownSkips } from "./known-skips.ts";
+import { BatchArchive } from "./log/batch-archive.ts";
+import { CertificateCopies } from "./log/certificate-copies.ts";
+import { type Before, dropHistory } from "./log/drop-history.ts";
+import { LogIndex } from "./log/log-index.ts";
+import { PastBatches } from "./log/past-batches.ts";
+import { isBefore, positionBytes, positionOf } from "./log/positions.ts";
+import { lastCertified, lastDue } from "./stored-state.ts";
+
+/** A peer's question that is answered from the log. */
+export type Question = Extract<HostEffect, { type: "serve-records" | "serve-range" }>;
+
+/** Marker file that a storage error leaves in the data directory. */
+export const failedMarker = "STORAGE_FAILED";
+
+/** Returns the log position up to which everything was durable once. Without a state, the trail knows of one. */
+export async function durableEnd(state: StateStore, trail: EpochTrail): Promise<Position> {
+  const stored = state.get(logKeys.logEnd);
+  const last = stored === undefined ? (await trail.read()).entered.at(-1) : undefined;
+  return last?.from ?? positionOf(stored);
+}
+
+/** Everything a host has on disk: the log, the guard, the state store and the blobs. */
+export class HostStore {
+  readonly state: StateStore;
+  readonly blobs: BlobStore;
+  readonly batches: BatchArchive;
+  readonly past: PastBatches;
+  readonly snapshots: SnapshotFiles;
+  readonly trail: EpochTrail;
+  readonly copies: CertificateCopies;
+  readonly skips: KnownSkips;
+  readonly #log: RecordLog;
+  #recoveredUntil = 0;
+  #ended: EndedState | undefined;
+  readonly #index: LogIndex;
+  #protocol: Protocol | undefined;
+  readonly #guardFile: GuardFile;
+  readonly #files: FileSystem;
+  readonly #directory: string;
+  /** Where the record of a joined split is. */
+  readonly #joinDirectories: ReadonlySet<string>;
+  #guard: Guard;
+  #guardChanged = false;
+  #joinChanged = false;
+  #isWriter = false;
+  #isAway = false;
+  /** This host may have signed more than its disk has records of, and has not signed again since. */
+  #isReturning = false;
+  /** An earlier run ended with a storage error. */
+  #isMarked: boolean;
+
+  constructor(
+    parts: StoreParts & {
+      readonly guardFile: GuardFile;
+      readonly guard: Guard;
+      readonly isMarked: boolean;
+    },
+  ) {
+    this.#directory = parts.directory;
+    this.#joinDirectories = new Set([parts.keysDirectory, parts.directory]);
+    this.#files = parts.files;
+    this.#isMarked = parts.isMarked;
+    this.state = parts.state;
+    this.blobs = parts.blobs;
+    this.#log = parts.log;
+    this.past = new PastBatches(parts.state, parts.files, parts.directory);
+    this.snapshots = new SnapshotFiles(parts.files, parts.directory);
+    this.trail = parts.trail;
+    this.copies = new CertificateCopies(parts.state, parts.files, parts.directory);
+    this.skips = new KnownSkips(parts.state, parts.files, parts.directory);
+    this.batches = new BatchArchive(parts.state, parts.log, this.past);
+    this.#index = new LogIndex(parts.state);
+    this.#guardFile = parts.guardFile;
+    this.#guard = parts.guard;
+  }
+
+  // ── before anything leaves the host ──
+
+  append(record: HostRecord): void {
+    switch (record.type) {
+      case "log":
+        return this.#appendLog(record.record);
+      case "guard":
+        // A host that signs again has records of all that it signed.
+        assert(record.place >= this.#guard.place, "the guard never goes back");
+        this.#isReturning = false;
+        return this.#guardBy({ place: record.place });
+      case "guard-checkpoint":
+        assert(record.guard.size >= this.#guard.checkpoint.size, "nor for checkpoints");
+        return this.#guardBy({ checkpoint: record.guard });
+      case "guard-split":
+        this.#guard = { ...this.#guard, joined: record.record };
+        this.#joinChanged = true;
+        return;
+      default:
+        return unreachable(record);
+    }
+  }
+
+  #appendLog(record: LogRecord): void {
+    this.#index.add(record, this.#log.append(record.type, record.bytes));
+    this.batches.logged(record.bytes.length);
+  }
+
+  #guardBy(signed: Partial<Guard>): void {
+    this.#guard = { ...this.#guard, ...signed };
+    this.#guardChanged = true;
+  }
+
+  /**
+   * Makes the log durable, then the guard. Nothing may leave the host before that. A crash between the two leaves a log
+   * that accounts for everything signed. If both were written in parallel, the guard could get ahead of the log: this
+   * host could then never sign that round again, and with f other writers cheating the network would wait for it for
+   * ever.
+   */
+  async sync(): Promise<void> {
+    await this.#log.sync();
+    if (this.#joinChanged && this.#guard.joined !== undefined) {
+      await writeJoin(this.#files, this.#joinDirectories, this.#guard.joined);
+      this.#joinChanged = false;
+    }
+    if (!this.#guardChanged) return;
+    this.#guardChanged = false;
+    await this.#writeGuard();
+    if (!this.#isMarked || this.#isReturning) return;
+    // This host signs again, so it has recovered from the failure.
+    await this.#files.unlink(join(this.#directory, failedMarker));
+    this.#isMarked = false;
+  }
+
+  #writeGuard(): Promise<void> {
+    const { place, checkpoint } = this.#guard;
+    return this.#guardFile.write({
+      round: place,
+      isReturning: this.#isReturning,
+      checkpointSize: checkpoint.size,
+      checkpointRoot: checkpoint.root,
+    });
+  }
+
+  /**
+   * Leaves a marker after a storage error. With it, a restarted host does not sign until others told it what it had
+   * signed (`dag.md` §12).
+   */
+  async markFailed(reason: string): Promise<void> {
+    const text = Buffer.from(`${reason}\n`);
+    try {
+      const path = join(this.#directory, failedMarker);
+      const file = await this.#files.open(path, constants.O_WRONLY | constants.O_CREAT);
+      await file.write(text, 0, text.length, 0).finally(() => file.close());
+    } catch {
+      // The disk that failed may refuse this file too. Guard and log then decide alone whether this host may sign.
+      return;
+    }
+  }
+
+  // ── after the sync ──
+
+  /**
+   * Writes the executed state, its `writes` in order, and the log position from which a restart reads, in one batch.
+   */
+  writeState(
+    writes: readonly ReadonlyMap<string, Uint8Array | undefined>[],
+    state: MirrorState,
+    horizon: number,
+  ): void {
+    const executed = state.commit.index;
+    const needed = this.#isAway ? 0 : horizon;
+    const entries = this.#index.take({ executed, horizon: needed, isServing: this.#isWriter });
+    const from = this.#index.replayFrom(this.#log.end);
+    this.state.write(entries, ...writes, [
+      // Encoded when the store commits, not in every turn.
+      [stateKeys.mirror, () => encodeState(state)],
+      [logKeys.upgradesUntil, bigEndian(executed, 6)],
+      [logKeys.replayFrom, positionBytes(from)],
+      [logKeys.logEnd, positionBytes(this.#log.end)],
+    ]);
+  }
+
+  // ── serving others ──
+
+  /** Returns the frame that answers a peer's question. `recent` finds records that are still in memory. */
+  async answer(
+    question: Question,
+    recent: (name: RecordName) => Uint8Array | undefined,
+  ): Promise<Uint8Array> {
+    const protocol = defined(this.#protocol, "a host that is asked knows its network");
+    if (question.type === "serve-range")
+      return protocol.rangeFrame(await this.batches.range(question.after));
+    return protocol.recordsFrame(await this.records(question.names, recent));
+  }
+
+  /** Returns those of the named records that are stored, up to `fetchBytesMax`. */
+  async records(
+    names: readonly RecordName[],
+    recent: (name: RecordName) => Uint8Array | undefined,
+  ): Promise<Uint8Array[]> {
+    const records: Uint8Array[] = [];
+    let bytes = 0;
+    for (const name of names) {
+      const record = recent(name) ?? (await this.#read(name));
+      if (record === undefined) continue;
+      bytes += record.length;
+      if (bytes > limits.fetchBytesMax && records.length > 0) break;
+      records.push(record);
+    }
+    return records;
+  }
+
+  async #read(name: RecordName): Promise<Uint8Array | undefined> {
+    const position = this.#index.positionOf(name);
+    return position && (await this.#log.read(position)).bytes;
+  }
+
+  /** Drops the history before an epoch. A quorum must store the state with which that epoch began. */
+  async forget(before: Before): Promise<void> {
+    await dropHistory({ state: this.state, log: this.#log }, before);
+  }
+
+  /** Returns the open parts, for the store of another epoch. This object must not be used afterwards. */
+  async release(): Promise<StoreParts> {
+    // The next epoch reads from the end of the log, so everything before must be durable.
+    await this.#log.sync();
+    await this.state.flushed();
+    await this.#guardFile.close();
+    await this.past.close();
+    const { state, blobs, trail } = this;
+    const [keysDirectory = this.#directory] = this.#joinDirectories;
+    const where = { directory: this.#directory, keysDirectory, files: this.#files };
+    return { ...where, state, blobs, trail, log: this.#log };
+  }
+
+  async close(): Promise<void> {
+    try {
+      await this.state.flushed();
+    } finally {
+      for (const part of [this.#log, this.#guardFile, this.past, this.blobs, this.state])
+        await part.close();
+    }
+  }
+
+  // ── restart ──
+
+  /** The log, for reading. Only {@link append} adds records. */
+  get log(): Pick<RecordLog, "end" | "scan"> {
+    return this.#log;
+  }
+
+  /** The last batch that the log had at the restart. Until it is executed, the state may be far behind the content. */
+  get recoveredUntil(): number {
+    return this.#recoveredUntil;
+  }
+
+  /** Restores what a restart needs: the log from the horizon or the first batch not executed, whichever is older. */
+  async recover(
+    network: Network,
+    about: {
+      readonly isGuardWhole: boolean;
+      readonly self: Author | undefined;
+      readonly genesisFile: string;
+      /** This host signed in this epoch with another disk, so it has no records of what it signed. */
+      readonly hasSignedElsewhere?: boolean;
+      /**
+       * This host is a writer of this epoch, but takes no part now. It keeps all records of what it signed until it
+       * does.
+       */
+      readonly isAway?: boolean;
+    },
+  ): Promise<HostRecovery> {
+    this.#isWriter = about.self !== undefined;
+    this.#isAway = about.isAway === true;
+    this.#isReturning = about.hasSignedElsewhere === true;
+    const arrival = await this.#bindTo(network, about.genesisFile);
+    const joined = await readJoin(this.#files, this.#joinDirectories, network.group);
+    this.#guard = { ...this.#guard, joined };
+    // One of the places may lack it: the disk was replaced, or an earlier release wrote only one.
+    if (joined !== undefined) await writeJoin(this.#files, this.#joinDirectories, joined);
+    await this.copies.restore(network);
+    this.#protocol = network.consensus;
+    this.batches.use(stagesOf(network));
+    this.#index.inEpoch(network.epoch);
+    const stored = this.state.get(stateKeys.mirror);
+    const decoded = stored === undefined ? undefined : decodeState(stored);
+    if (decoded?.ok === false)
+      throw new StorageError(
+        "STORAGE_STATE_CORRUPT",
+        `the state in ${join(this.#directory, "state")} cannot be decoded: ${decoded.error.detail}`,
+      );
+    const state = decoded?.value ?? initialState(network);
+    const records = await this.#readLog(network.consensus, state.commit.index);
+    const maySign =
+      (about.isGuardWhole || arrival === "enters") &&
+      (about.hasSignedElsewhere !== true || arrival === "returns") &&
+      !this.#isMarked &&
+      (about.self === undefined ||
+        network.consensus.isVouchedFor(records, { guard: this.#guard.place, self: about.self }));
+    this.#isReturning = !maySign;
+    return {
+      records,
+      state,
+      due: lastDue(this.state),
+      certified: lastCertified(this.state),
+      guard: this.#guard,
+      maySign,
+    };
+  }
+
+  async #readLog(protocol: Protocol, executed: number): Promise<readonly LogRecord[]> {
+    const records: LogRecord[] = [];
+    let last = executed;
+    for await (const logged of this.#log.scan(positionOf(this.state.get(logKeys.replayFrom)))) {
+      const record = this.#readable(protocol.readRecord(logged.type, logged.bytes));
+      if (record === undefined) break;
+      const { batch, ...part } = record;
+      const isExecuted = batch !== undefined && batch.index <= executed;
+      if (batch !== undefined && !isExecuted) {
+        // If the state was lost or rewound, other batches may follow. This host then asks others for the next ones.
+        if (batch.index !== last + 1) break;
+        last = batch.index;
+      }
+      // Parts of an executed batch may be logged before the position where reading began.
+      this.#index.add(isExecuted ? part : record, logged.position);
+      records.push(record);
+    }
+    this.#recoveredUntil = last;
+    return records;
+  }
+
+  /**
+   * Unwraps a decoded record. Its checksum holds, so this program wrote it. If the state was lost, it may be of a later
+   * epoch with another algorithm: a follower stops reading there, and asks others. A writer's log is damaged.
+   */
+  #readable(result: Result<LogRecord>): LogRecord | undefined {
+    if (result.ok) return result.value;
+    if (!this.#isWriter) return undefined;
+    throw new StorageError(
+      "STORAGE_LOG_CORRUPT",
+      `a record of the log cannot be decoded: ${result.error.detail}`,
+    );
+  }
+
+  /** The group and epoch that the data belong to; `undefined` for an empty directory. */
+  get stage(): StoredStage | undefined {
+    return stageIn(this.state);
+  }
+
+  /**
+   * Checks that the data belong to this network. Moves them on if the network is the next epoch of theirs, or a group
+   * that split from it: the host `enters` it, or `returns` to it if log and guard are there already and only the state
+   * was behind. Binds an empty directory.
+   */
+  async #bindTo(network: Network, genesisFile: string): Promise<"stays" | "enters" | "returns"> {
+    const { stage } = this;
+    if (stage === undefined && network.parent !== undefined)
+      throw new StorageError(
+        "STORAGE_BEFORE_SPLIT",
+        `${this.#directory} has no state, but this group began with a split: put the old state back, or copy the data directory of another member, without guard* and joined-split, and start again; in a group with f = 0 this host then serves, but can never sign again`,
+      );
+    if (stage === undefined || isAt(stage, network)) return this.#stayIn(network);
+    const parent = network.parent?.network;
+    if (parent === undefined || !isAt(stage, parent))
+      throw new StorageError(
+        "STORAGE_OTHER_NETWORK",
+        `${this.#directory} has the data of another network than the one in ${genesisFile}; use another directory ([store] dir), or the genesis of that network`,
+      );
+    return this.#moveTo(network, parent);
+  }
+
+  async #stayIn(network: Network): Promise<"stays"> {
+    const { state, stage } = this;
+    const last = (await this.trail.read()).entered.at(-1);
+    const from = positionOf(state.get(logKeys.began));
+    const isBehind =
+      last?.group === network.group && (last.epoch > network.epoch || isBefore(from, last.from));
+    // An old state that was put back does not fit the log. Going on would void the trail, with which it can be rebuilt.
+    if (stage !== undefined && isBehind)
+      throw new StorageError(
+        "STORAGE_STATE_CORRUPT",
+        `${join(this.#directory, "state")} is older than the log, which has entered epoch ${last.epoch} since; move the directory away, and the host will rebuild it`,
+      );
+    await this.trail.enter(network, { from, state });
+    if (stage === undefined) state.write([[logKeys.group, stageBytes(network)]]);
+    return "stays";
+  }
+
+  async #moveTo(network: Network, parent: Network): Promise<"enters" | "returns"> {
+    const last = (await this.trail.read()).entered.at(-1);
+    const isBack = last !== undefined && isAt(last, network);
+    const from = isBack ? last.from : await this.#enter(network);
+    const isEpoch = parent.group === network.group && network.parent?.at.refounded === undefined;
+    if (isEpoch) this.#ended = await endedState(this.state, network);
+    this.state.write([
+      ...(isEpoch ? successorWrites(this.state, network) : fractionWrites(this.state, network)),
+      [logKeys.group, stageBytes(network)],
+      [logKeys.replayFrom, positionBytes(from)],
+      [logKeys.began, positionBytes(from)],
+    ]);
+    await this.state.flushed();
+    return isBack ? "returns" : "enters";
+  }
+
+  /**
+   * Prepares the guard of a new group or epoch, in which nothing is signed yet, and then notes where its log begins.
+   * Returns that position. The state follows.
+   */
+  async #enter(network: Network): Promise<Position> {
+    this.#guard = { ...this.#guard, place: 0 };
+    // Each write fills one of the guard's two slots.
+    await this.#writeGuard();
+    await this.#writeGuard();
+    const from = this.#log.end;
+    await this.trail.enter(network, { from, state: this.state });
+    return from;
+  }
+
+  /**
+   * Returns the state at the end of the epoch before, if this run began there. Only the first call does; the caller
+   * closes it.
+   */
+  takeEnded(): EndedState | undefined {
+    const ended = this.#ended;
+    this.#ended = undefined;
+    return ended;
+  }
+}
+
+/** The open parts of a host's store. */
+export interface StoreParts {
+  readonly directory: string;
+  readonly keysDirectory: string;
+  readonly files: FileSystem;
+  readonly state: StateStore;
+  readonly blobs: BlobStore;
+  readonly log: RecordLog;
+  readonly trail: EpochTrail;
+}

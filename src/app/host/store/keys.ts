@@ -1,0 +1,41 @@
+import { padded } from "../../../core/mirror/index.ts";
+
+/** First letters of the keys that index the log. Those of the mirror's state are in `keySpaces`. */
+export const logSpaces = { batch: "c", certificate: "v", place: "r" } as const;
+
+/** Keys of the state store for everything that belongs to the log. */
+export const logKeys = {
+  /** Log positions of a batch: see {@link BatchEntry}. */
+  batch: (index: number): string => `${logSpaces.batch}/${padded(index)}`,
+  /** The certificate of the batches up to an index, as the algorithm encodes it. */
+  certificate: (index: number): string => `${logSpaces.certificate}/${padded(index)}`,
+  /** The newest certificate. */
+  newest: "meta/newest-certificate",
+  /** Log positions of the records of a place that left memory. Every epoch numbers its places from the beginning. */
+  place: (place: number, epoch: number): string =>
+    `${logSpaces.place}/${epoch === 0 ? "" : `${padded(epoch)}/`}${padded(place)}`,
+  /** Log position from which a restart reads. */
+  replayFrom: "meta/replay-from",
+  /** Log position up to which everything was durable once. */
+  logEnd: "meta/log-end",
+  /** Log position at which the present epoch began on this host. */
+  began: "meta/began",
+  /** The snapshot of the replicated state that this host offers to others. */
+  snapshot: "meta/snapshot",
+  /** The snapshot that this host made and that no quorum has confirmed yet. */
+  made: "meta/made-snapshot",
+  /** The snapshot that is being installed. */
+  transfer: "meta/transfer",
+  /** Set while the state is rewound to the beginning of an epoch. Until that is done, the data are unusable. */
+  rewinding: "meta/rewinding",
+  /** Set after the state was lost, until the certificates are restored from their copies. */
+  restoring: "meta/restoring",
+  /** The last batch before a gap. Some batches between it and the snapshot with which this host began are missing. */
+  past: "meta/past",
+  /** Like `logEnd`, for the log of the batches before that snapshot. */
+  pastEnd: "meta/past-end",
+  /** The last batch up to which this state is known to contain every upgrade. Releases before 0.3.0 do not advance it. */
+  upgradesUntil: "meta/upgrades-until",
+  /** The group and epoch that the data belong to. */
+  group: "meta/group",
+} as const;

@@ -1,0 +1,101 @@
+import { join } from "node:path";
+import { equalBytes } from "../../../core/base/index.ts";
+import { bytes, encode, list, read } from "../../../core/codec/index.ts";
+import { decodeLeaf, encodeLeaf, type SkipLeaf, stateKeys } from "../../../core/mirror/index.ts";
+import {
+  type FileSystem,
+  type RecordLog,
+  type StateStore,
+  StorageError,
+} from "../../../io/ports/index.ts";
+import { openRecordLog } from "../../../io/storage/index.ts";
+import { positionOf } from "./log/positions.ts";
+import { asFarAsReadable } from "./recovery/as-far-as-readable.ts";
+
+const recordType = 1;
+const leavesShape = list(bytes(256), 1_000_000);
+
+/**
+ * The certified skips that this host knows of. Execution reads them from the state store. `data/skips` has a copy, because
+ * a release without the bug could not otherwise rebuild the state from the log.
+ */
+export class KnownSkips {
+  readonly #state: StateStore;
+  readonly #files: FileSystem;
+  readonly #directory: string;
+  #queue: Promise<void> = Promise.resolve();
+
+  constructor(state: StateStore, files: FileSystem, dataDirectory: string) {
+    this.#state = state;
+    this.#files = files;
+    this.#directory = join(dataDirectory, "skips");
+  }
+
+  /** The known skips of a commit. Throws STORAGE_STATE_CORRUPT. */
+  at(commit: number): readonly SkipLeaf[] {
+    return this.#leavesAt(commit).map(skipIn);
+  }
+
+  #leavesAt(commit: number): readonly Uint8Array[] {
+    const stored = this.#state.get(stateKeys.knownSkips(commit));
+    const leaves = stored && read(stored, leavesShape, "known skips");
+    if (leaves?.ok === false) throw damaged();
+    return leaves?.value ?? [];
+  }
+
+  #isKnown(skip: SkipLeaf): boolean {
+    const leaf = encodeLeaf(skip);
+    return this.#leavesAt(skip.commit.index).some((known) => equalBytes(known, leaf));
+  }
+
+  #put(skip: SkipLeaf): void {
+    if (this.#isKnown(skip)) return;
+    const leaves = [...this.#leavesAt(skip.commit.index), encodeLeaf(skip)];
+    this.#state.write([[stateKeys.knownSkips(skip.commit.index), encode(leaves)]]);
+  }
+
+  /** Stores certified skips durably. Throws STORAGE_*, and errors of the file system. */
+  add(skips: readonly SkipLeaf[]): Promise<void> {
+    const added = this.#queue.then(() => this.#add(skips));
+    this.#queue = added.catch(() => undefined);
+    return added;
+  }
+
+  async #add(skips: readonly SkipLeaf[]): Promise<void> {
+    const fresh = skips.filter((skip) => !this.#isKnown(skip));
+    if (fresh.length === 0) return;
+    // The copy first: what the state store has is not copied again.
+    await this.#withLog((log) => {
+      for (const skip of fresh) log.append(recordType, encodeLeaf(skip));
+      return log.sync();
+    });
+    for (const skip of fresh) this.#put(skip);
+  }
+
+  /** Writes the copy into the state store, which may have been lost. Call it before anything is executed. */
+  async restore(): Promise<void> {
+    if ((await this.#files.readdir(this.#directory).catch(() => [])).length === 0) return;
+    const restored = this.#withLog(async (log) => {
+      for await (const record of log.scan(positionOf(undefined))) this.#put(skipIn(record.bytes));
+    });
+    await asFarAsReadable(restored);
+  }
+
+  async #withLog(work: (log: RecordLog) => Promise<void>): Promise<void> {
+    const where = { directory: this.#directory, files: this.#files, segmentBytes: 1 << 20 };
+    const log = await openRecordLog({ ...where, durable: positionOf(undefined) });
+    await work(log).finally(() => log.close());
+  }
+}
+
+/** Reads a stored skip leaf. Throws STORAGE_STATE_CORRUPT. */
+export function skipIn(stored: Uint8Array): SkipLeaf {
+  const leaf = decodeLeaf(stored);
+  if (leaf.ok && leaf.value.kind === "skip") return leaf.value;
+  throw damaged();
+}
+
+function damaged(): StorageError {
+  const why = "a record of skipped execution is damaged; move data/state away and start again";
+  return new StorageError("STORAGE_STATE_CORRUPT", why);
+}

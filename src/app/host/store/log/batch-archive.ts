@@ -1,0 +1,285 @@
+import { assert, defined, limits } from "../../../../core/base/index.ts";
+import { bytes, encode, fields, natural, read, type Shape } from "../../../../core/codec/index.ts";
+import type {
+  AcceptedBatch,
+  BatchRange,
+  Certificate,
+  LoggedBatch,
+  LogRecord,
+  Protocol,
+} from "../../../../core/consensus/index.ts";
+import type { RecordLog, StateStore } from "../../../../io/ports/index.ts";
+import { logKeys } from "../keys.ts";
+import { type BatchEntry, batchEntryOf } from "./batch-entry.ts";
+import type { PastBatches } from "./past-batches.ts";
+
+/** A certificate is stored after this many batches or logged bytes, so that every requested range has one. */
+const certificateEvery = { batches: 50, bytes: 1 << 20 };
+
+/** Longest chain of commits in one answer, in bytes. Its decoder bounds the items, which take ten bytes on average. */
+const chainBytesMax = Math.min(limits.syncBytesMax, 8 * limits.decodeItemsMax);
+/** Most batches in one answer. With so many, a host that lags catches up faster than the others advance. */
+const farMax = 500;
+
+type Reader = Pick<RecordLog, "read">;
+type Logged = Awaited<ReturnType<Reader["read"]>>;
+
+/** The batches of an epoch or group, which end with `last`, and the protocol that reads them. */
+export interface Stage {
+  readonly last: number;
+  readonly protocol: Protocol;
+}
+
+const certificateShape: Shape<Certificate> = (value, what) => {
+  const [index, certified] = fields(2)(value, what);
+  return {
+    index: natural()(index, `${what}.index`),
+    bytes: bytes(limits.frameBytesMax)(certified, `${what}.bytes`),
+  };
+};
+
+/** Serves batches, with the certificates that prove them, to readers and to writers that lag. */
+export class BatchArchive {
+  readonly #state: StateStore;
+  readonly #log: RecordLog;
+  readonly #past: PastBatches;
+  /** Bound: one row per epoch and split of the network's past; replaced as a whole. */
+  #stages: readonly Stage[] = [];
+  #tip: Certificate | undefined;
+  /** The newest certificate. The batches that it certifies may not be stored yet. */
+  #newest: Certificate | undefined;
+  /** Bytes logged since the last certificate was stored. */
+  #sinceCertificate = 0;
+  #lastKept: number | undefined;
+
+  constructor(state: StateStore, log: RecordLog, past: PastBatches) {
+    this.#state = state;
+    this.#log = log;
+    this.#past = past;
+  }
+
+  /** Sets the epochs and groups that the batches belong to, oldest first. */
+  use(stages: readonly Stage[]): void {
+    this.#stages = stages;
+    const stored = this.#state.get(logKeys.newest);
+    const newest = stored && read(stored, certificateShape, "certificate");
+    this.#newest = newest?.ok ? newest.value : undefined;
+    this.#tip = undefined;
+  }
+
+  #stageOf(index: number): Stage {
+    const stage = this.#stages.find(({ last }) => index <= last);
+    return defined(stage, "the archive is used once the host knows its network");
+  }
+
+  /** Returns the protocol that reads the batch at an index. */
+  protocolAt(index: number): Protocol {
+    return this.#stageOf(index).protocol;
+  }
+
+  /** Counts bytes that were appended to the log. */
+  logged(bytes: number): void {
+    this.#sinceCertificate += bytes;
+  }
+
+  /** Takes a certificate, and stores it if one is due. The batches that it certifies may arrive later. */
+  keepCertificate(certificate: Certificate): void {
+    const { index } = certificate;
+    assert(index > 0, "a certificate is of a batch");
+    if (index > (this.#newest?.index ?? 0)) {
+      this.#newest = certificate;
+      // After a restart the next certificate may take long, and followers want the batches that are stored already.
+      this.#state.write([[logKeys.newest, () => encode([index, certificate.bytes])]]);
+    }
+    this.#lastKept ??= this.#newestKept();
+    const batches = index - this.#lastKept;
+    if (batches < certificateEvery.batches && this.#sinceCertificate < certificateEvery.bytes)
+      return;
+    this.#sinceCertificate = 0;
+    this.#lastKept = index;
+    this.#state.write([[logKeys.certificate(index), certificate.bytes]]);
+  }
+
+  #newestKept(): number {
+    const range = {
+      start: logKeys.certificate(0),
+      end: logKeys.certificate(2 ** 47),
+      reverse: true,
+      limit: 1,
+    };
+    for (const [key] of this.#state.range(range)) return indexOf(key);
+    return 0;
+  }
+
+  /** The newest certificate whose batches are stored. */
+  get tip(): Certificate | undefined {
+    if (this.#newest !== this.#tip && this.#has(this.#newest)) this.#tip = this.#newest;
+    return this.#tip;
+  }
+
+  #has(certificate: Certificate | undefined): boolean {
+    return certificate !== undefined && this.has(certificate.index);
+  }
+
+  /**
+   * Returns batches after `after`, and the certificate of the last one. The first batches come with their parts, as
+   * many as fit an answer; the others only link them to the certificate. Empty if nothing after `after` is certified
+   * here.
+   */
+  async range(after: number): Promise<BatchRange> {
+    const { last, protocol } = this.#stageOf(after + 1);
+    const end = Number.isFinite(last) ? { index: last, bytes: undefined } : undefined;
+    const certificates = this.#certificatesFor(after);
+    for (const certificate of certificates.length === 0 && end ? [end] : certificates) {
+      // The last batch of an epoch or group is certified by the document that founds the next one.
+      const { index, bytes } =
+        end !== undefined && end.index <= certificate.index ? end : certificate;
+      const batches = await this.#between(after, index);
+      const range = batches && protocol.rangeOf(batches, bytes);
+      if (range?.ok) return range.value;
+    }
+    const none = protocol.rangeOf([], undefined);
+    assert(none.ok, "an empty range reads nothing");
+    return none.value;
+  }
+
+  /**
+   * Reads the batches after `after` up to `last`; `undefined` if one is missing, or the chain is too long for an
+   * answer.
+   */
+  async #between(after: number, last: number): Promise<LoggedBatch[] | undefined> {
+    const reader = this.#reader();
+    const batches: LoggedBatch[] = [];
+    let [bytes, chainBytes] = [0, 0];
+    if (last - after > limits.syncCommitsMax) return undefined;
+    for (let index = after + 1; index <= last; index++) {
+      const entry = this.#entry(index);
+      if (entry === undefined) return undefined;
+      const log = await reader(entry);
+      const { bytes: record } = await log.read(entry.record);
+      chainBytes += record.length;
+      if (chainBytes > chainBytesMax) return undefined;
+      const isFull = batches.length > 0 && bytes > limits.syncBytesMax;
+      const parts = isFull ? undefined : await partsOf(log, entry);
+      for (const part of parts ?? []) bytes += part.bytes.length;
+      batches.push({ record, parts: parts?.map((part) => part.bytes) });
+    }
+    return batches;
+  }
+
+  /**
+   * Certificates to try in this order: the farthest within {@link farMax}, the next one in case the chain to the first
+   * is too long, and the newest.
+   */
+  #certificatesFor(after: number): Certificate[] {
+    const { tip } = this;
+    const isNear = tip !== undefined && tip.index > after && tip.index <= after + farMax;
+    const farthest = isNear ? tip : this.#kept({ after, until: after + farMax, reverse: true });
+    const next = this.#kept({ after, until: 2 ** 47 - 1, reverse: false });
+    const last = tip !== undefined && tip.index > after ? tip : undefined;
+    return [farthest, next, last].filter((certificate) => certificate !== undefined);
+  }
+
+  #kept(of: {
+    readonly after: number;
+    readonly until: number;
+    readonly reverse: boolean;
+  }): Certificate | undefined {
+    const { after, until, reverse } = of;
+    const between = {
+      start: logKeys.certificate(after + 1),
+      end: logKeys.certificate(until + 1),
+    };
+    for (const [key, bytes] of this.#state.range({ ...between, reverse, limit: 1 })) {
+      const certificate = { index: indexOf(key), bytes };
+      if (this.#has(certificate)) return certificate;
+    }
+    return undefined;
+  }
+
+  #entry(index: number): BatchEntry | undefined {
+    return batchEntryOf(this.#state, index);
+  }
+
+  has(index: number): boolean {
+    return this.#entry(index) !== undefined;
+  }
+
+  /** The index of the first stored batch from `index` on. */
+  nextStored(index: number): number | undefined {
+    if (this.has(index)) return index;
+    const range = { start: logKeys.batch(index), end: logKeys.batch(2 ** 47), limit: 1 };
+    for (const [key] of this.#state.range(range)) return indexOf(key);
+    return undefined;
+  }
+
+  /** Whether the batch after `after` was accepted but is not stored: it was dropped, or never arrived. */
+  lacks(after: number): boolean {
+    return after < (this.tip?.index ?? 0) && !this.has(after + 1);
+  }
+
+  /** Returns a function that finds the log of a batch. Its readers read many records with few disk accesses. */
+  #reader(): (entry: BatchEntry) => Promise<Reader> {
+    const log = this.#log.reader();
+    let past: Reader | undefined;
+    return async ({ isPast }) => {
+      if (isPast !== true) return log;
+      past ??= (await this.#past.log).reader();
+      return past;
+    };
+  }
+
+  /** Reads the batches after `after` up to `until`, as far as they are stored without a gap and fit an answer. */
+  async batches(after: number, until: number): Promise<AcceptedBatch[]> {
+    const reader = this.#reader();
+    const batches: AcceptedBatch[] = [];
+    let bytes = 0;
+    for (let index = after + 1; index <= until && bytes <= limits.syncBytesMax; index++) {
+      const found = await this.#batch(index, reader);
+      if (found === undefined) break;
+      bytes += found.bytes;
+      batches.push(found.batch);
+    }
+    return batches;
+  }
+
+  /**
+   * Reads one batch; `undefined` if it is not stored or not decodable. Rejects with STORAGE_LOG_CORRUPT if it is
+   * damaged.
+   */
+  async batch(index: number): Promise<AcceptedBatch | undefined> {
+    return (await this.#batch(index, this.#reader()))?.batch;
+  }
+
+  async #batch(
+    index: number,
+    reader: (entry: BatchEntry) => Promise<Reader>,
+  ): Promise<{ readonly batch: AcceptedBatch; readonly bytes: number } | undefined> {
+    const entry = this.#entry(index);
+    if (entry === undefined) return undefined;
+    const protocol = this.protocolAt(index);
+    const log = await reader(entry);
+    const logged = [await log.read(entry.record), ...(await partsOf(log, entry))];
+    const records: LogRecord[] = [];
+    let bytes = 0;
+    for (const one of logged) {
+      const record = protocol.readRecord(one.type, one.bytes);
+      if (!record.ok) return undefined;
+      bytes += one.bytes.length;
+      records.push(record.value);
+    }
+    const [last, ...parts] = records;
+    return last && { batch: protocol.batchOf(last, parts), bytes };
+  }
+}
+
+/** Returns the index in a key of {@link logKeys.batch} or {@link logKeys.certificate}. */
+export function indexOf(key: string): number {
+  return Number.parseInt(key.slice(key.indexOf("/") + 1), 16);
+}
+
+async function partsOf(log: Reader, entry: BatchEntry): Promise<readonly Logged[]> {
+  const parts: Logged[] = [];
+  for (const position of entry.parts) parts.push(await log.read(position));
+  return parts;
+}

@@ -1,0 +1,58 @@
+import { limits } from "../../../../core/base/index.ts";
+import {
+  encode,
+  fields,
+  list,
+  natural,
+  read,
+  type Shape,
+  type Value,
+} from "../../../../core/codec/index.ts";
+import type { Position, StateStore } from "../../../../io/ports/index.ts";
+import { logKeys } from "../keys.ts";
+
+/** Log positions of the record that completes a batch, and of the batch's parts. */
+export interface BatchEntry {
+  readonly record: Position;
+  readonly parts: readonly Position[];
+  /** Whether they are positions in the log of {@link PastBatches}. */
+  readonly isPast?: boolean;
+}
+
+const positionShape: Shape<Position> = (value, what) => {
+  const [segment, offset] = fields(2)(value, what);
+  return {
+    segment: natural()(segment, `${what}.segment`),
+    offset: natural()(offset, `${what}.offset`),
+  };
+};
+
+const batchEntryShape: Shape<BatchEntry> = (value, what) => {
+  const [record, parts, past] = fields(2, 1)(value, what);
+  return {
+    record: positionShape(record, `${what}.record`),
+    parts: list(positionShape, limits.commitBlocksMax)(parts, `${what}.parts`),
+    isPast: past !== undefined,
+  };
+};
+
+const positionValue = ({ segment, offset }: Position): Value => [segment, offset];
+
+/** Returns the key and value under which the state store has the entry of a batch. */
+export function batchEntry(
+  index: number,
+  { record, parts, isPast = false }: BatchEntry,
+): [string, Uint8Array] {
+  const value = [positionValue(record), parts.map(positionValue), ...(isPast ? [1] : [])];
+  return [logKeys.batch(index), encode(value)];
+}
+
+/** Returns the entry of a batch, if the batch is stored. */
+export function batchEntryOf(
+  state: Pick<StateStore, "get">,
+  index: number,
+): BatchEntry | undefined {
+  const value = state.get(logKeys.batch(index));
+  const entry = value && read(value, batchEntryShape, logKeys.batch(index));
+  return entry?.ok ? entry.value : undefined;
+}

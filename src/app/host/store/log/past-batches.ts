@@ -1,0 +1,105 @@
+import { join } from "node:path";
+import { assert, bigEndian, CodedError, readBigEndian } from "../../../../core/base/index.ts";
+import {
+  type Certificate,
+  type CertifiedBatch,
+  recordKey,
+} from "../../../../core/consensus/index.ts";
+import type { FileSystem, Position, RecordLog, StateStore } from "../../../../io/ports/index.ts";
+import { openRecordLog } from "../../../../io/storage/index.ts";
+import { logKeys } from "../keys.ts";
+import { batchEntry } from "./batch-entry.ts";
+import { positionBytes, positionOf } from "./positions.ts";
+
+/**
+ * Stores the batches before the snapshot with which this host began. They are fetched afterwards and never executed
+ * here, but they contain messages of the broadcast, and followers that start from the beginning request them. They have
+ * a log of their own, because a restart reads the main log in the order in which it was written.
+ */
+export class PastBatches {
+  readonly #state: StateStore;
+  readonly #files: FileSystem;
+  readonly #directory: string;
+  #log: Promise<RecordLog> | undefined;
+  #isClosed = false;
+  /** Whether batches are missing that no source can give at present. */
+  isResting = false;
+
+  constructor(state: StateStore, files: FileSystem, dataDirectory: string) {
+    this.#state = state;
+    this.#files = files;
+    this.#directory = join(dataDirectory, "history");
+  }
+
+  /** The log, opened on first use: most hosts have none. */
+  get log(): Promise<RecordLog> {
+    // A request may come while the host changes to the next epoch, and nobody would close the log again.
+    if (this.#isClosed) return Promise.reject(new CodedError("STOPPED", "the epoch is over here"));
+    this.#log ??= openRecordLog({
+      directory: this.#directory,
+      durable: positionOf(this.#state.get(logKeys.pastEnd)),
+      files: this.#files,
+    }).catch((error: unknown) => {
+      // The next call tries again: perhaps only a file handle was missing.
+      this.#log = undefined;
+      throw error;
+    });
+    return this.#log;
+  }
+
+  /** The last batch before a gap; `undefined` if no batch is missing. */
+  get until(): number | undefined {
+    const stored = this.#state.get(logKeys.past);
+    return stored && readBigEndian(stored);
+  }
+
+  /** Whether missing batches are being fetched. */
+  get isComing(): boolean {
+    return this.until !== undefined && !this.isResting;
+  }
+
+  /** Records that no batch is missing, or that the missing ones are not wanted any more. */
+  complete(): void {
+    this.#state.write([[logKeys.past, undefined]]);
+  }
+
+  /**
+   * Stores verified batches that follow {@link until}, and the certificate of the last one. Durable when it resolves.
+   */
+  async keep(
+    batches: readonly CertifiedBatch[],
+    certificate: Certificate | undefined,
+  ): Promise<void> {
+    const last = batches.at(-1)?.batch.index;
+    if (last === undefined) return;
+    const log = await this.log;
+    const entries = batches.map((batch) => appendBatch(log, batch));
+    await log.sync();
+    if (certificate !== undefined)
+      entries.push([logKeys.certificate(certificate.index), certificate.bytes]);
+    this.#state.write(entries, [
+      [logKeys.past, bigEndian(last, 6)],
+      [logKeys.pastEnd, positionBytes(log.end)],
+    ]);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    const log = await this.#log?.catch(() => undefined);
+    await log?.close();
+  }
+}
+
+/** Appends the records of a batch to the log, and returns the entry with their positions. */
+function appendBatch(log: RecordLog, { batch, records }: CertifiedBatch): [string, Uint8Array] {
+  const positions = new Map<string, Position>();
+  for (const { type, bytes, name, batch: completed } of records) {
+    const position = log.append(type, bytes);
+    if (name !== undefined) positions.set(recordKey(name), position);
+    if (completed === undefined) continue;
+    const parts = completed.parts.flatMap((part) => positions.get(recordKey(part)) ?? []);
+    assert(parts.length === completed.parts.length, "a certified batch comes with its parts");
+    return batchEntry(batch.index, { record: position, parts, isPast: true });
+  }
+  throw new CodedError("INTERNAL", "a certified batch ends with the record that completes it");
+}

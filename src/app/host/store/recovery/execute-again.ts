@@ -1,0 +1,170 @@
+import {
+  assert,
+  CodedError,
+  defined,
+  equalBytes,
+  unsupportedProtocol,
+} from "../../../../core/base/index.ts";
+import type { Network, NetworkParent } from "../../../../core/committee/index.ts";
+import { rootOf, type Verifier } from "../../../../core/crypto/index.ts";
+import {
+  EncodedChanges,
+  encodeState,
+  type MirrorState,
+  stateKeys,
+} from "../../../../core/mirror/index.ts";
+import {
+  Executor,
+  type ExecutorEffect,
+  initialState,
+  mirrorConfigOf,
+  successorState,
+} from "../../../../core/replica/index.ts";
+import type { StateStore } from "../../../../io/ports/index.ts";
+import { fractionWrites } from "../epochs/fraction-writes.ts";
+import { type NamedSnapshot, removeReplicated, restore } from "../epochs/state-transfer.ts";
+import type { HostStore } from "../host-store.ts";
+import { logKeys, logSpaces } from "../keys.ts";
+import { stateIn } from "../stored-state.ts";
+
+/** Batches read at a time. */
+const batchesAtOnce = 100;
+
+/** The checkpoint at which an epoch ends. */
+type Place = NetworkParent["at"];
+
+/** Where this host can start to execute its own batches again, up to that checkpoint. */
+interface Way {
+  /** Consecutive epochs. The last one ends at that checkpoint. */
+  readonly epochs: readonly Network[];
+  /** The snapshot with which the first of them began; `undefined` for the initial state of the genesis. */
+  readonly named: NamedSnapshot | undefined;
+}
+
+/**
+ * Returns the shortest way for which this host has all data. A host that died when an epoch had just begun has no
+ * snapshot of that beginning, but still the one of the epoch before.
+ */
+export function wayTo(
+  store: HostStore,
+  of: {
+    readonly lineage: readonly Network[];
+    readonly at: Place;
+    readonly kept: readonly (NamedSnapshot | undefined)[];
+  },
+): Way | undefined {
+  const { lineage, at, kept } = of;
+  for (let i = lineage.length - 1; i >= 0; i--) {
+    const { epoch, group, parent } = lineage[i] as Network;
+    // No way leads across a split: this host may have been in the other group, or in none.
+    if (parent !== undefined && parent.network.group !== group) return undefined;
+    const named = kept.find((one) => one?.epoch === epoch);
+    if (parent !== undefined && named === undefined) continue;
+    const after = parent?.at.commit.index ?? 0;
+    return hasBatches(store, after, at) ? { epochs: lineage.slice(i), named } : undefined;
+  }
+  return undefined;
+}
+
+function hasBatches({ batches }: HostStore, after: number, { commit }: Place): boolean {
+  for (let index = after + 1; index <= commit.index; index++) if (!batches.has(index)) return false;
+  return true;
+}
+
+/**
+ * Executes the epochs of a way again, and returns the state at its end. After a crash it starts over, until only the last
+ * epoch is left.
+ */
+export async function executeAgain(
+  store: HostStore,
+  { epochs, named, at, verifier }: Way & { readonly at: Place; readonly verifier: Verifier },
+): Promise<MirrorState> {
+  const { state } = store;
+  state.write([[logKeys.rewinding, new Uint8Array(1)]]);
+  await state.flushed();
+  let ended: MirrorState | undefined;
+  if (named === undefined) await removeReplicated(state);
+  else ended = (await restore(store, { named, newest: defined(epochs.at(-1), "one") })).ended;
+  for (const [i, network] of epochs.entries()) {
+    const next = epochs[i + 1]?.parent?.at;
+    state.write(begin(state, network, ended), [
+      [stateKeys.certifiedState, undefined],
+      // A restart in the middle needs nothing from the log: its newest batches do not follow this state.
+      [logKeys.replayFrom, state.get(logKeys.logEnd)],
+      ...(next === undefined ? [[logKeys.rewinding, undefined] as const] : []),
+    ]);
+    await state.flushed();
+    ended = await execute(store, { network, at: next ?? at, verifier });
+  }
+  assert(ended !== undefined, "a way has an epoch");
+  state.write([[stateKeys.certifiedState, encodeState(ended)]]);
+  await state.flushed();
+  return ended;
+}
+
+/** The writes with which an epoch begins, after the state in which the one before ended. */
+function begin(
+  state: StateStore,
+  network: Network,
+  ended: MirrorState | undefined,
+): readonly (readonly [string, Uint8Array | undefined])[] {
+  if (ended === undefined) return [[stateKeys.mirror, encodeState(initialState(network))]];
+  if (network.parent?.at.refounded === undefined)
+    return [[stateKeys.mirror, encodeState(successorState(ended, network))]];
+  state.write([[stateKeys.certifiedState, encodeState(ended)]]);
+  // Its batches are here already, and are executed next.
+  const isBatch = (key: string): boolean =>
+    [logSpaces.batch, logSpaces.certificate].some((space) => key.startsWith(`${space}/`));
+  return fractionWrites(state, network).filter(([key]) => !isBatch(key));
+}
+
+/** Executes the batches of an epoch up to the checkpoint `at`. Returns the state there. */
+async function execute(
+  store: HostStore,
+  {
+    network,
+    at,
+    verifier,
+  }: { readonly network: Network; readonly at: Place; readonly verifier: Verifier },
+): Promise<MirrorState> {
+  const { state, blobs } = store;
+  const lists = new Map<string, EncodedChanges>();
+  const executor = new Executor(
+    defined(stateIn(store.state), "it has just been written"),
+    mirrorConfigOf(network, verifier),
+    {
+      get: (key) => state.get(key),
+      changes: (digest) => lists.get(digest),
+      knownSkips: (commit) => store.skips.at(commit),
+    },
+  );
+  const unsupported = unsupportedProtocol(executor.state);
+  if (unsupported !== undefined) throw new CodedError(unsupported.code, unsupported.detail);
+  const perform = async (effects: readonly ExecutorEffect[]): Promise<void> => {
+    const writes = effects.flatMap((one) => (one.type === "state" ? [one.writes] : []));
+    // In one batch, so that a restart can continue from here.
+    state.write(...writes, [[stateKeys.mirror, encodeState(executor.state)]]);
+    executor.written();
+    const needed = effects.find((one) => one.type === "changes-needed");
+    const list = needed?.changes.digest;
+    if (list !== undefined) lists.set(list, new EncodedChanges(await blobs.read(list)));
+    const isPaused = effects.some(({ type }) => type === "execution-paused");
+    if (list !== undefined || isPaused) await perform(executor.run());
+  };
+  for (;;) {
+    const { index } = executor.state.commit;
+    if (index >= at.commit.index) break;
+    const until = Math.min(at.commit.index, index + batchesAtOnce);
+    const batches = await store.batches.batches(index, until);
+    assert(batches.length > 0, "all batches up to there are here");
+    for (const batch of batches) {
+      await perform(executor.accept(batch));
+      lists.clear();
+    }
+    await state.flushed();
+  }
+  const { log } = executor.state;
+  const isThere = log.size === at.size && equalBytes(rootOf(log), at.root);
+  assert(isThere, "the same batches lead to the checkpoint that a quorum cosigned");
+  return executor.state;
+}

@@ -1,0 +1,117 @@
+import { lineageOf, type Network } from "../../../../core/committee/index.ts";
+import { type LogRecord, type Protocol, recordKey } from "../../../../core/consensus/index.ts";
+import type { Position, RecordLog, StateStore } from "../../../../io/ports/index.ts";
+import { protocolAt, stagesOf } from "../epochs/epoch-end.ts";
+import type { Entered } from "../epochs/epoch-trail.ts";
+import { isAt } from "../epochs/stored-stage.ts";
+import { batchEntry, batchEntryOf } from "../log/batch-entry.ts";
+import { LogIndex } from "../log/log-index.ts";
+import type { PastBatches } from "../log/past-batches.ts";
+import { isBefore, positionOf } from "../log/positions.ts";
+import { asFarAsReadable } from "./as-far-as-readable.ts";
+
+/** Batches indexed between two waits for the disk. */
+const batchesAtOnce = 4096;
+
+interface Logs {
+  readonly state: StateStore;
+  readonly log: Pick<RecordLog, "scan">;
+  readonly past: PastBatches;
+}
+
+/**
+ * Finds the batches of the stages before `network` in the logs of a host that lost its state, and indexes them. Returns
+ * the last batch before the first missing one; `undefined` if none is missing.
+ */
+export async function indexHistory(
+  logs: Logs,
+  network: Network,
+  entered: readonly Entered[],
+): Promise<number | undefined> {
+  const lineage = lineageOf(network);
+  for (const [i, { from: until }] of entered.entries()) {
+    const before = entered[i - 1];
+    const at = before === undefined ? 0 : lineage.findIndex((one) => isAt(before, one));
+    const [stage, next] = [lineage[at], lineage[at + 1]];
+    if (stage === undefined || next === undefined) continue;
+    const from = before?.from ?? positionOf(undefined);
+    await asFarAsReadable(indexStage(logs, { stage, last: lastBefore(next), from, until }));
+  }
+  const last = lastBefore(network);
+  if (firstGap(logs.state, 0, last) === undefined) return undefined;
+  await asFarAsReadable(indexPast(logs, network));
+  return firstGap(logs.state, 0, last);
+}
+
+const lastBefore = ({ parent }: Network): number => parent?.at.commit.index ?? 0;
+
+async function paced(state: StateStore, index: number): Promise<void> {
+  if (index % batchesAtOnce === 0) await state.flushed();
+}
+
+function firstGap(state: StateStore, after: number, last: number): number | undefined {
+  for (let index = after; index < last; index++)
+    if (batchEntryOf(state, index + 1) === undefined) return index;
+  return undefined;
+}
+
+/** Yields the records between two positions. Those that the protocol cannot read are of another stage. */
+async function* recordsIn(
+  log: Logs["log"],
+  of: { readonly from: Position; readonly until: Position; readonly protocol: () => Protocol },
+): AsyncGenerator<{ readonly record: LogRecord; readonly position: Position }> {
+  for await (const { type, bytes, position } of log.scan(of.from)) {
+    if (!isBefore(position, of.until)) return;
+    const record = of.protocol().readRecord(type, bytes);
+    if (record.ok) yield { record: record.value, position };
+  }
+}
+
+/** Indexes the batches of one stage up to `last`. What its committee ordered beyond that is void. */
+async function indexStage(
+  { state, log }: Logs,
+  of: {
+    readonly stage: Network;
+    readonly last: number;
+    readonly from: Position;
+    readonly until: Position;
+  },
+): Promise<void> {
+  const index = new LogIndex(state);
+  let executed = lastBefore(of.stage);
+  const logged = recordsIn(log, { ...of, protocol: () => of.stage.consensus });
+  for await (const { record, position } of logged) {
+    if (executed === of.last) return;
+    const { batch, ...part } = record;
+    const isNext = batch?.index === executed + 1;
+    index.add(isNext ? record : part, position);
+    if (!isNext) continue;
+    executed++;
+    // No later batch has a part far below the parts of this one.
+    const horizon = batch.parts[0]?.place ?? 0;
+    state.write(index.take({ executed, horizon, isServing: false }));
+    await paced(state, executed);
+  }
+}
+
+/** Fills gaps with the batches that this host fetched after it began with a snapshot. Each follows its parts there. */
+async function indexPast({ state, past }: Logs, network: Network): Promise<void> {
+  const [stages, last, log] = [stagesOf(network), lastBefore(network), await past.log];
+  const parts = new Map<string, Position>();
+  const missingAfter = (index: number): number => (firstGap(state, index, last) ?? last) + 1;
+  let next = missingAfter(0);
+  const protocol = (): Protocol => protocolAt(stages, next);
+  const logged = recordsIn(log, { from: positionOf(undefined), until: log.end, protocol });
+  for await (const { record, position } of logged) {
+    const { name, batch } = record;
+    if (next > last) return;
+    if (name !== undefined) parts.set(recordKey(name), position);
+    if (batch === undefined) continue;
+    const positions = batch.parts.flatMap((part) => parts.get(recordKey(part)) ?? []);
+    parts.clear();
+    if (batch.index !== next || positions.length < batch.parts.length) continue;
+    state.write([batchEntry(next, { record: position, parts: positions, isPast: true })]);
+    next = missingAfter(next);
+    await paced(state, next);
+  }
+}

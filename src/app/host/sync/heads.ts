@@ -1,0 +1,88 @@
+import type { Network } from "../../../core/committee/index.ts";
+import { leaseOf } from "../../../core/crypto/index.ts";
+import type { MirrorState } from "../../../core/mirror/index.ts";
+import type { CertifiedHead } from "../store/index.ts";
+
+/** Certified checkpoints remembered while their content is fetched. The oldest are dropped. */
+const incompleteMax = 1000;
+
+/** Tracks the newest certified checkpoint, and the newest one with all its content, which clients get as the head. */
+export class Heads {
+  readonly #quorum: number;
+  #newest: CertifiedHead | undefined;
+  #served: CertifiedHead | undefined;
+  #leaseS = 0;
+  /** Height up to which all content is stored here. */
+  #complete: number;
+  /**
+   * Checkpoints newer than the served one, oldest first. Bound: `incompleteMax` (1000) checkpoints; the oldest is
+   * dropped, and so are all whose content is complete.
+   */
+  #incomplete: CertifiedHead[] = [];
+
+  /** `kept` are the stored checkpoints, newest first. All content up to height `complete` is stored. */
+  constructor(network: Network, kept: Iterable<CertifiedHead>, complete: number) {
+    this.#quorum = network.quorum;
+    this.#complete = complete;
+    for (const head of kept) {
+      this.#incomplete.unshift(head);
+      if (head.due.height <= complete || this.#incomplete.length > incompleteMax) break;
+    }
+    const newest = this.#incomplete.at(-1);
+    if (newest !== undefined) this.#lead(newest);
+    this.complete(complete);
+  }
+
+  get newest(): CertifiedHead | undefined {
+    return this.#newest;
+  }
+
+  get served(): CertifiedHead | undefined {
+    return this.#served;
+  }
+
+  /** Newest height that is certified and whose content is complete here. */
+  get servedHeight(): number {
+    return Math.min(this.#complete, this.#newest?.due.height ?? 0);
+  }
+
+  /** Whether the epoch has ended and its last checkpoint is certified here. Nothing follows in this epoch. */
+  isOver({ membership, log }: Pick<MirrorState, "membership" | "log">): boolean {
+    return membership.next !== undefined && this.#newest?.due.size === log.size;
+  }
+
+  /** When a quorum last confirmed that {@link newest} is the newest, POSIX seconds. */
+  get leaseS(): number {
+    return this.#leaseS;
+  }
+
+  #lead(head: CertifiedHead): void {
+    this.#newest = head;
+    this.#leaseS = leaseOf(head.note, this.#quorum);
+  }
+
+  /** Takes a checkpoint that was certified just now. */
+  certified(head: CertifiedHead): void {
+    this.#lead(head);
+    // A checkpoint that is certified again, with a newer lease, replaces the earlier one.
+    this.#incomplete = this.#incomplete.filter(({ due }) => due.size !== head.due.size);
+    this.#incomplete.push(head);
+    if (this.#incomplete.length > incompleteMax) this.#incomplete.splice(0, 1);
+    this.complete(this.#complete);
+  }
+
+  /** Takes a checkpoint that is older than the newest, and whose content is complete. */
+  older(head: CertifiedHead): void {
+    if (head.due.size > (this.#served?.due.size ?? 0)) this.#served = head;
+  }
+
+  /** Takes note that all content up to `height` is stored, and serves the newest checkpoint there. */
+  complete(height: number): void {
+    this.#complete = height;
+    for (let next = this.#incomplete[0]; next !== undefined; next = this.#incomplete[0]) {
+      if (next.due.height > height) return;
+      this.#served = next;
+      this.#incomplete.shift();
+    }
+  }
+}

@@ -1,0 +1,15 @@
+export { Answers } from "./answers.ts";
+export { Follow } from "./follow.ts";
+export { Heads } from "./heads.ts";
+export { MessageFeed } from "./message-feed.ts";
+export type { News } from "./news.ts";
+export type { NewsTaker } from "./news-asker.ts";
+export { NewsAsker } from "./news-asker.ts";
+export { olderHead } from "./older-head.ts";
+export { PastFetcher } from "./past-fetcher.ts";
+export { readBack } from "./read-back.ts";
+export type { TransferProgress } from "./snapshot-fetcher.ts";
+export { newestOffer, SnapshotFetcher } from "./snapshot-fetcher.ts";
+export { SourceKeys } from "./source-keys.ts";
+export { SourceOpinions } from "./source-opinions.ts";
+export { Tickets } from "./tickets.ts";

@@ -1,0 +1,19 @@
+import { fields, optional, type Shape, text } from "../../../core/codec/index.ts";
+import type { BatchRange, Protocol } from "../../../core/consensus/index.ts";
+
+/** A source's answer to a follower: certified batches, and a checkpoint note if there is a new one. */
+export interface News {
+  readonly range: BatchRange;
+  readonly note: string | null;
+}
+
+/** Returns the shape that decodes an answer. It verifies nothing. */
+export function newsShape(protocol: Protocol): Shape<News> {
+  return (value, what) => {
+    const [range, note] = fields(2)(value, what);
+    return {
+      range: protocol.rangeShape(range, `${what}.range`),
+      note: optional(text(65536))(note, `${what}.note`),
+    };
+  };
+}

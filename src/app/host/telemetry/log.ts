@@ -1,0 +1,62 @@
+import pc from "picocolors";
+import { pino } from "pino";
+import { unseen } from "../../../core/base/index.ts";
+
+/** Structured log lines on standard error. */
+export interface Log {
+  debug(facts: object, message: string): void;
+  info(facts: object, message: string): void;
+  warn(facts: object, message: string): void;
+  error(facts: object, message: string): void;
+}
+
+export interface LogSettings {
+  /** The least important lines to write, or `silent`. */
+  readonly level: string;
+  /** JSON is for machines, text for people; `auto` writes text only to a terminal. */
+  readonly format: "auto" | "json" | "text";
+}
+
+/** Opens a log with the name of its host. */
+export function openLog({ level, format }: LogSettings, name: string): Log {
+  const { stderr } = process;
+  // Not synchronous: a terminal that somebody halted would halt the host.
+  const output = pino.destination({ fd: 2, sync: false });
+  output.on("error", (error: NodeJS.ErrnoException) => {
+    if (error.code !== "EIO" && error.code !== "EPIPE") throw error;
+    // The terminal or pipe was closed. The host continues without a log.
+    const ignore = (): boolean => true;
+    Object.assign(output, { write: ignore, flush: ignore, flushSync: ignore, end: ignore });
+  });
+  const isText = format === "text" || (format === "auto" && stderr.isTTY);
+  if (!isText) return pino({ level, base: { name } }, output);
+  const hasColours = stderr.isTTY && stderr.hasColors();
+  const write = (line: string): void => void output.write(textOf(line, hasColours));
+  return pino({ level, base: { name } }, { write });
+}
+
+const special = new RegExp(unseen, "gu");
+
+/** Some text is from other hosts: it must not move the cursor, change colours or hide anything. */
+const harmless = (text: string): string => text.replace(special, "\ufffd");
+
+/** Shows a value as it is if it is one word, and as JSON otherwise. */
+function valueText(value: unknown): string {
+  const isWord = typeof value === "string" && /^[^\s"=]+$/.test(value);
+  return harmless(isWord ? value : String(JSON.stringify(value)));
+}
+
+/** Turns a line of JSON into one for people: `12:04:10.123 w0 info  update finished height=7`. */
+export function textOf(line: string, hasColours: boolean): string {
+  const { level, time, name, msg, ...facts } = JSON.parse(line) as Record<string, unknown>;
+  const colours = pc.createColors(hasColours);
+  const label = pino.levels.labels[Number(level)] ?? String(level);
+  const paint = { warn: colours.yellow, error: colours.red }[label] ?? String;
+  // UTC, as the times within messages.
+  const clock = new Date(Number(time)).toISOString().slice(11, 23);
+  const fields = Object.entries(facts).map(
+    ([key, value]) => ` ${colours.dim(`${harmless(key)}=`)}${valueText(value)}`,
+  );
+  const start = `${colours.dim(clock)} ${harmless(String(name))} ${paint(label.padEnd(5))}`;
+  return `${start} ${harmless(String(msg))}${fields.join("")}\n`;
+}

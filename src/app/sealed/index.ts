@@ -1,1 +1,0 @@
-export { type Content, SealedReader, sealedBytes, sealing } from "./sealed.ts";

@@ -1,0 +1,17 @@
+import { setImmediate } from "node:timers/promises";
+import type { Steps } from "../../../core/base/index.ts";
+
+/** Work in one time slice, in the units of {@link Steps}: about five milliseconds. */
+const workAtOnce = 512;
+
+/** Runs long work in time slices, so that the event loop does other work in between. */
+export async function runInSlices<T>(steps: Steps<T>): Promise<T> {
+  for (let work = workAtOnce; ; ) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+    work -= step.value;
+    if (work > 0) continue;
+    await setImmediate();
+    work = workAtOnce;
+  }
+}

@@ -1,0 +1,1 @@
+export { type Content, SealedReader, sealedBytes, sealing } from "./cipher.ts";

@@ -1,0 +1,43 @@
+import type { Algorithm, FaultBudget } from "../../../core/consensus/index.ts";
+import { dag, dagOf, type RuleName } from "../../../core/dag/index.ts";
+import { collector, pbft, votingOf } from "../../../core/pbft/index.ts";
+import { ConfigError } from "./config-error.ts";
+import type { LoadedNetwork } from "./dag-names.ts";
+import { readGenesis } from "./genesis-file.ts";
+
+/** The consensus algorithms that this program implements. A genesis refers to them by name. */
+export const algorithms: readonly Algorithm[] = [dag, pbft, collector];
+
+/** Consensus algorithm and parameters for a new network. */
+export interface ConsensusChoice {
+  /** Name of the algorithm. Default: the DAG. */
+  readonly consensus?: string;
+  /** Rule of the DAG. */
+  readonly rule?: RuleName;
+  /** Byzantine writers to tolerate. Default: as many as `n` allows. */
+  readonly f?: number;
+  readonly k?: number;
+}
+
+/** Returns the algorithm and the fault budget for the genesis of a committee of `n`. Throws USAGE. */
+export function consensusOf(
+  n: number,
+  { consensus = dag.name, ...wanted }: ConsensusChoice,
+): {
+  readonly faults: FaultBudget;
+  readonly consensus: { readonly algorithm: string; readonly parameters: unknown };
+} {
+  if (consensus === dag.name) return dagOf(n, wanted);
+  if (consensus !== "pbft" && consensus !== "collector") {
+    const known = algorithms.map(({ name }) => name).join(", ");
+    throw new ConfigError("USAGE", `--consensus must be one of ${known}, not ${consensus}`);
+  }
+  if (wanted.rule !== undefined)
+    throw new ConfigError("USAGE", `--rule applies only to the dag; ${consensus} has one rule`);
+  return votingOf(consensus, n, wanted.f);
+}
+
+/** Parses and checks a genesis for any of these algorithms. Throws GENESIS_*, RULE_*. */
+export function parseGenesis(text: string, source: string): LoadedNetwork {
+  return readGenesis(text, source, algorithms);
+}

@@ -1,0 +1,69 @@
+import type { Genesis, Network } from "../../../core/committee/index.ts";
+import type { FaultBudget } from "../../../core/consensus/index.ts";
+import {
+  type DagParameters,
+  type DagSetting,
+  dagParametersOf,
+  dagSettingOf,
+} from "../../../core/dag/index.ts";
+import type { Trust } from "../../../core/proof/index.ts";
+import { ConfigError } from "./config-error.ts";
+
+/** What a genesis of version 1 has instead of `faults` and `consensus`. */
+export interface DagGenesis {
+  /** @deprecated Use `faults`, and `consensus.parameters` for the name of the rule. */
+  readonly rule: { readonly name: DagParameters["rule"]; readonly budget: FaultBudget };
+  /** @deprecated Use `consensus.parameters`. */
+  readonly leadersPerRound: number;
+}
+
+/**
+ * A network with the properties that it had while the DAG was the only algorithm. Reading them throws GENESIS_CONSENSUS
+ * if the network runs another one.
+ */
+export interface LoadedNetwork extends Network {
+  readonly genesis: Genesis & DagGenesis;
+  /** @deprecated Use `faults` and `quorum`, which every algorithm has. */
+  readonly rule: DagSetting["rule"];
+  /** @deprecated Use `configuration.consensus.parameters`. */
+  readonly leadersPerRound: number;
+}
+
+/** What answers are verified against: a network from its genesis, and the verifier of signatures. */
+export interface LoadedTrust extends Trust {
+  readonly network: LoadedNetwork;
+}
+
+/** Adds the deprecated properties to a network and its genesis. Copies and JSON of them stay as they were. */
+export function withDagNames(network: Network): LoadedNetwork {
+  const { genesis, consensus } = network;
+  defineGetters(genesis, {
+    rule: () => ({ name: parametersOf(genesis).rule, budget: genesis.faults }),
+    leadersPerRound: () => parametersOf(genesis).leadersPerRound,
+  });
+  const setting = (): DagSetting =>
+    dagSettingOf(consensus.configured) ?? refuse(consensus.configured.algorithm.name);
+  defineGetters(network, {
+    rule: () => setting().rule,
+    leadersPerRound: () => setting().leadersPerRound,
+  });
+  return network as LoadedNetwork;
+}
+
+function defineGetters(on: object, getters: Readonly<Record<string, () => unknown>>): void {
+  // Networks of several epochs share one genesis, which then gets its properties again.
+  for (const [name, get] of Object.entries(getters))
+    Object.defineProperty(on, name, { get, enumerable: false, configurable: true });
+}
+
+function parametersOf({ consensus }: Genesis): DagParameters {
+  const parameters = dagParametersOf(consensus.parameters);
+  return parameters.ok ? parameters.value : refuse(consensus.algorithm);
+}
+
+function refuse(algorithm: string): never {
+  throw new ConfigError(
+    "GENESIS_CONSENSUS",
+    `the network runs ${algorithm}, which has neither a commit rule nor leaders per round; read faults and consensus instead`,
+  );
+}

@@ -1,0 +1,223 @@
+import type { Expected } from "../http/web.ts";
+import { type Progress, SourceError } from "../source.ts";
+import type { AptOptions } from "./apt-options.ts";
+import { fieldOf, linesOf, type Stanza, stanzasOf, wordsOf } from "./deb822.ts";
+
+/** Fields of hashes that an import can check, strongest first, with the number of their hexadecimal digits. */
+export const hashes = [
+  { field: "SHA512", name: "sha512", digits: 128 },
+  { field: "SHA256", name: "sha256", digits: 64 },
+  { field: "SHA1", name: "sha1", digits: 40 },
+] as const;
+
+/** Components of a suite. Debian has four. Each index is compared with all of them. */
+const componentsMax = 1000;
+
+/** An index that a Release file names, relative to its directory. */
+export interface Index {
+  readonly name: string;
+  readonly expected: Expected;
+  readonly component?: string | undefined;
+  /** `source` for source packages; `undefined` for indices of every architecture. */
+  readonly architecture?: string | undefined;
+}
+
+/** What a Release file says about its suite. */
+export interface Release {
+  readonly indices: readonly Index[];
+  readonly components: ReadonlySet<string>;
+  readonly architectures: ReadonlySet<string>;
+  /** Whether clients request indices by their hash. */
+  readonly isByHash: boolean;
+}
+
+/** Parses the text of a Release file. `where` names it in errors. Throws {@link SourceError}. */
+export function readRelease(text: string, where: string, progress: Progress): Release {
+  const [release = new Map()] = stanzasOf(text);
+  const declared = wordsOf(release, "Components");
+  if (declared.length > componentsMax)
+    throw new SourceError(`${where} has more than ${componentsMax} components`);
+  const indices = indicesIn(release, declared, where);
+  tellRefusals(release, where, progress);
+  const packages = indices.filter(({ name }) => kindOf(name) !== undefined);
+  const components = new Set(packages.flatMap(({ component }) => component ?? []));
+  for (const one of declared) if (!components.has(bare(one))) components.add(one);
+  const architectures = new Set(packages.flatMap(({ architecture }) => architecture ?? []));
+  for (const one of wordsOf(release, "Architectures")) architectures.add(one);
+  const isByHash = /^(yes|true|with|on|enable|1)$/i.test(fieldOf(release, "Acquire-By-Hash") ?? "");
+  return { indices, components, architectures, isByHash };
+}
+
+function indicesIn(release: Stanza, declared: readonly string[], where: string): readonly Index[] {
+  const sums = sumsIn(release, where);
+  if (sums.size === 0)
+    throw new SourceError(
+      fieldOf(release, "MD5Sum") === undefined
+        ? `${where} is not a Release file: it names no indices (is it a login or error page?)`
+        : `${where} names its indices by MD5 only, which is too weak to check them. Import this archive with the kind http or rsync`,
+    );
+  return [...sums].map(([name, expected]) => ({
+    ...{ name, expected },
+    component: componentIn(name, declared),
+    architecture: architectureIn(name),
+  }));
+}
+
+/** Merges the hash lists of a Release file, which may name different files. */
+function sumsIn(release: Stanza, where: string): ReadonlyMap<string, Expected> {
+  const sums = new Map<string, Expected>();
+  for (const { field, name, digits } of hashes) {
+    for (const line of linesOf(release, field)) {
+      const sum = sumOf(line, digits);
+      if (sum === undefined)
+        throw new SourceError(
+          `${where}: ${field} has the line ${JSON.stringify(line.slice(0, 200))}; expected a hash, a size and a name`,
+        );
+      const path = pathIn(sum.name);
+      sums.set(path, { ...sums.get(path), size: sum.size, [name]: sum.hash });
+    }
+  }
+  return sums;
+}
+
+/** Parses a line of a hash list: hash, size and name. */
+export function sumOf(
+  line: string,
+  digits: number,
+): { readonly hash: string; readonly size: number; readonly name: string } | undefined {
+  const [hash = "", size = "", name = "", ...more] = line.split(/\s+/);
+  const isSum = hash.length === digits && /^[0-9a-f]+$/i.test(hash) && name !== "";
+  return isSum && more.length === 0 && isSize(size)
+    ? { hash: hash.toLowerCase(), size: Number(size), name }
+    : undefined;
+}
+
+/** Whether a text is a number of bytes that a file can have. */
+export const isSize = (text: string): boolean =>
+  /^\d{1,16}$/.test(text) && Number.isSafeInteger(Number(text));
+
+/**
+ * Normalises a path as web servers do, which merge slashes and resolve `.` and `..`. Throws {@link SourceError} if it
+ * leads out of its root.
+ */
+export function pathIn(path: string): string {
+  const names: string[] = [];
+  for (const name of path.split("/")) {
+    if (name === "" || name === ".") continue;
+    if (name !== "..") names.push(name);
+    else if (names.pop() === undefined)
+      throw new SourceError(
+        `an index names the path ${JSON.stringify(path)}, which is not inside the archive`,
+      );
+  }
+  return names.join("/");
+}
+
+/** Reports why apt will refuse the imported suite. The user of the import cannot change it. */
+function tellRefusals(release: Stanza, where: string, { onNote }: Progress): void {
+  const [date, until] = [fieldOf(release, "Date"), fieldOf(release, "Valid-Until")];
+  if (until !== undefined && !(Date.parse(until) > Date.now()))
+    onNote?.(
+      `${where} has expired (Valid-Until: ${JSON.stringify(until)}). apt refuses it, unless its users set Check-Valid-Until=no`,
+    );
+  if (date !== undefined && Date.parse(date) > Date.now() + futureMs)
+    onNote?.(
+      `${where} is not valid yet (Date: ${JSON.stringify(date)}). apt refuses it until then`,
+    );
+  if (fieldOf(release, "SHA256") === undefined && fieldOf(release, "SHA512") === undefined)
+    onNote?.(`${where} has no SHA-256, without which apt refuses it`);
+}
+
+/** Milliseconds by which the clock of an archive may be ahead, as for apt (`Acquire::Max-FutureTime`). */
+const futureMs = 10_000;
+
+/** A component without the directory that old security archives put before it, as in `updates/main`. */
+const bare = (component: string): string => component.replace(/^.*\//, "");
+
+/** Returns the component of an index: the declared one that starts its path, else what is before `binary-…`. */
+function componentIn(name: string, declared: readonly string[]): string | undefined {
+  const found = [...declared, ...declared.map(bare)].find((one) => name.startsWith(`${one}/`));
+  return found ?? /^(.+?)\/(?:debian-installer\/)?(?:binary-[^/]+|source)\//.exec(name)?.[1];
+}
+
+/** Whether a user's name for a component or architecture means one of the archive. */
+const isSame = (asked: string, known: string): boolean =>
+  asked === known || bare(asked) === known || asked === bare(known);
+
+/** Returns the architecture of an index, `source` for source packages. */
+function architectureIn(name: string): string | undefined {
+  const [, binary, source, other] =
+    /(?:^|\/)(?:binary-([^/.]+)\/|(source)\/|(?:Contents|Components|Commands)-(?:udeb-)?([^/.]+)(?:\.[^/]*)?$)/.exec(
+      name,
+    ) ?? [];
+  return binary ?? source ?? other;
+}
+
+/** Name of an index without the ending of its compression. */
+export const stemOf = (name: string): string => name.replace(/\.(gz|xz|bz2|lzma|zst)$/, "");
+
+/** Whether an index names binary or source packages; `undefined` for other indices. */
+export function kindOf(name: string): "Packages" | "Sources" | undefined {
+  const last = stemOf(name).replace(/^.*\//, "");
+  return last === "Packages" || last === "Sources" ? last : undefined;
+}
+
+type Choice = Pick<AptOptions, "components" | "architectures">;
+
+/** Whether a user wants an index. Those of no component or of no architecture are always wanted. */
+export function isChosen(
+  { component, architecture }: Index,
+  { components, architectures }: Choice,
+): boolean {
+  if (component !== undefined && components.length > 0)
+    if (!components.some((one) => isSame(one, component))) return false;
+  // Clients of every architecture also need the packages for `all`.
+  if (architecture === undefined || architecture === "all" || architectures.length === 0)
+    return true;
+  return architectures.includes(architecture);
+}
+
+/**
+ * Throws {@link SourceError} if no suite knows a chosen component or architecture, and reports suites that have no
+ * packages for it. apt only warns, but then a mistyped name would give an empty mirror.
+ */
+export function checkChoice(
+  releases: ReadonlyMap<string, Release>,
+  { components, architectures }: Choice,
+  { onNote }: Progress,
+): void {
+  if (releases.size === 0) return;
+  for (const [flag, wanted, of, its] of [
+    ["--component", components, "components", "component"],
+    ["--arch", architectures, "architectures", "architecture"],
+  ] as const) {
+    // Archives that name no index for `all` list such packages in those of every architecture.
+    for (const one of wanted.filter((name) => name !== "all")) {
+      const all = [...releases];
+      if (!all.some(([, release]) => [...release[of]].some((known) => isSame(one, known))))
+        throw new SourceError(
+          `${namesOf(all)}: there is no ${flag} ${one}; known: ${listOf(all.flatMap(([, release]) => [...release[of]]))}`,
+        );
+      const without = all.filter(([, { indices }]) =>
+        indices.every(
+          ({ name, [its]: known }) => kindOf(name) === undefined || !isSame(one, known ?? ""),
+        ),
+      );
+      if (without.length > 0)
+        onNote?.(`${namesOf(without)}: no index of packages for ${flag} ${one}`);
+    }
+  }
+}
+
+const namesOf = (suites: readonly (readonly [string, Release])[]): string =>
+  suites.map(([suite]) => suite).join(", ");
+
+/** Names that an error lists. */
+const listedMax = 50;
+
+/** Lists names from the archive, without those that could not be typed. */
+function listOf(names: readonly string[]): string {
+  const known = [...new Set(names)].filter((name) => /^[\w.+~/-]{1,64}$/.test(name)).sort();
+  const more = known.length - listedMax;
+  return `${known.slice(0, listedMax).join(", ") || "none"}${more > 0 ? ` and ${more} more` : ""}`;
+}

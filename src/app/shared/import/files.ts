@@ -1,0 +1,115 @@
+import { createHash } from "node:crypto";
+import { createReadStream } from "node:fs";
+import { lstat, mkdir, mkdtemp, readlink, realpath, rm, stat } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { run, transferHoursMax } from "./command.ts";
+import {
+  literal,
+  polite,
+  remember,
+  someMissing,
+  someVanished,
+  tellAll,
+  transfer,
+} from "./rsync/rsync.ts";
+import { temporaryIn } from "./rsync/rsync-temporary.ts";
+import {
+  type Claim,
+  differs,
+  type Mismatch,
+  missing,
+  type Progress,
+  type Source,
+  SourceError,
+  type UpdateContent,
+} from "./source.ts";
+
+/** Compares the files of a directory with `claims`: content, kind and executable bit. Follows no link. */
+async function witnessFiles(
+  directory: string,
+  claims: readonly Claim[],
+): Promise<readonly Mismatch[]> {
+  const root = await realpath(directory);
+  const doubts: Mismatch[] = [];
+  for (const claim of claims) doubts.push(...(await witnessFile(root, claim)));
+  return doubts;
+}
+
+async function witnessFile(root: string, { path, leaf }: Claim): Promise<readonly Mismatch[]> {
+  const file = join(root, path);
+  const found = await lstat(file).catch(() => undefined);
+  const parent = await realpath(dirname(file)).catch(() => undefined);
+  if (found === undefined || parent !== dirname(file)) return [missing(path)];
+  if (leaf.kind === "link") {
+    const isSame = found.isSymbolicLink() && (await readlink(file)) === leaf.target;
+    return isSame ? [] : [differs(path)];
+  }
+  const isAlike =
+    found.isFile() && found.size === leaf.size && hasBit(found.mode) === leaf.executable;
+  return isAlike && (await sha256Of(file)) === leaf.digest ? [] : [differs(path)];
+}
+
+const hasBit = (mode: number): boolean => (mode & 0o111) !== 0;
+
+/** Returns the SHA-256 of a file, without reading it into memory. */
+export async function sha256Of(file: string): Promise<string> {
+  const hash = createHash("sha256");
+  await pipeline(createReadStream(file), hash);
+  return hash.digest("hex");
+}
+
+/** A directory that every writer can read: a shared disk, or a copy that each writer made itself. */
+export class DirectorySource implements Source {
+  readonly #directory: string;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  async bring(_: string, progress: Progress): Promise<string> {
+    if (!(await stat(this.#directory).catch(() => undefined))?.isDirectory())
+      throw new SourceError(`${this.#directory} is not a directory`);
+    const temporary: string[] = [];
+    for await (const path of temporaryIn(this.#directory)) remember(temporary, path);
+    tellAll(progress, "rsync has not finished here, and its temporary files count too", temporary);
+    return this.#directory;
+  }
+
+  witness(claims: readonly Claim[]): Promise<readonly Mismatch[]> {
+    return witnessFiles(this.#directory, claims);
+  }
+}
+
+/** A module of an rsync daemon, read with the program `rsync`. */
+export class RsyncSource implements Source {
+  readonly #url: string;
+
+  constructor(url: string) {
+    // Without a module, rsync would only list the modules.
+    if (!/^rsync:\/\/[^/]+\/[^/]/.test(url))
+      throw new SourceError(`${url} is not an rsync address; expected rsync://HOST/MODULE/`);
+    this.#url = literal(url);
+  }
+
+  async bring(staging: string, progress: Progress): Promise<string> {
+    await transfer(this.#url, staging, progress);
+    return staging;
+  }
+
+  async witness(claims: readonly Claim[], { work }: UpdateContent): Promise<readonly Mismatch[]> {
+    await mkdir(work, { recursive: true });
+    const directory = await mkdtemp(join(work, "rsync-"));
+    try {
+      const how = ["--links", "--executability", "--files-from=-", "--from0"];
+      await run("rsync", [...polite, ...how, "--", this.#url, directory], {
+        input: claims.map(({ path }) => path).join("\0"),
+        fine: [someMissing, someVanished],
+        hoursMax: transferHoursMax,
+      });
+      return await witnessFiles(directory, claims);
+    } finally {
+      await rm(directory, { recursive: true, force: true });
+    }
+  }
+}

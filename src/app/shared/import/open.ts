@@ -1,0 +1,86 @@
+import { isAbsolute } from "node:path";
+import { AptSource } from "./apt/apt.ts";
+import type { AptOptions } from "./apt/apt-options.ts";
+import { DirectorySource, RsyncSource } from "./files.ts";
+import { GitSource } from "./git/git.ts";
+import { HttpSource } from "./http/http.ts";
+import type { Login } from "./login.ts";
+import { NpmSource, readLock, selectionOf } from "./npm/npm.ts";
+import { PypiSource, projectsOf } from "./pypi/pypi.ts";
+import { Reach } from "./reach.ts";
+import { type Source, SourceError, type SourceKind, sourceKinds } from "./source.ts";
+
+export { type SourceKind, sourceKinds };
+
+/** Kind and address of an external archive. */
+export interface SourceSpec {
+  readonly kind: SourceKind;
+  /** An address without a password; for `dir` an absolute path. */
+  readonly url: string;
+  readonly login?: Login | undefined;
+  /** The address that the importer uses, if this host has another way to the same archive. */
+  readonly known?: string | undefined;
+  /** Other places within this network to which the source may lead. */
+  readonly also?: readonly string[] | undefined;
+}
+
+/** What to import from the archive. A host that only checks updates needs none of it. */
+export interface SourceOptions extends Partial<AptOptions> {
+  /** For npm and pypi: names, each with an optional version. */
+  readonly packages?: readonly string[];
+  /** For npm: a package-lock.json, to import all that it installs. */
+  readonly lock?: string;
+}
+
+/** Returns the kind with that name. Throws {@link SourceError}. */
+export function kindOf(text: string): SourceKind {
+  const kind = sourceKinds.find((one) => one === text);
+  if (kind === undefined)
+    throw new SourceError(`unknown kind of source ${text}; expected ${sourceKinds.join(", ")}`);
+  return kind;
+}
+
+/** Opens a source. Throws {@link SourceError} if its address does not fit its kind. */
+export async function openSource(
+  { kind, url, login, known, also = [] }: SourceSpec,
+  options: SourceOptions = {},
+): Promise<Source> {
+  if (also.length > 0 && ["dir", "rsync", "git"].includes(kind))
+    throw new SourceError(
+      `a source of kind ${kind} leads to no other place: leave out --also, or also in [[import]]`,
+    );
+  const { suites = [], components = [], architectures = [], packages = [], lock } = options;
+  switch (kind) {
+    case "dir":
+      if (!isAbsolute(url)) throw new SourceError(`${url} is not an absolute path`);
+      return new DirectorySource(url);
+    case "rsync":
+      return new RsyncSource(url);
+    case "git":
+      return new GitSource(url, login);
+    case "http":
+      return new HttpSource(web({ url, login, also }));
+    case "apt":
+      return new AptSource(web({ url, login, also }), {
+        ...options,
+        suites,
+        components,
+        architectures,
+      });
+    case "npm":
+      return new NpmSource(
+        web({ url, login, also }),
+        [...selectionOf(packages), ...(lock === undefined ? [] : await readLock(lock))],
+        known,
+      );
+    case "pypi":
+      return new PypiSource(web({ url, login, also }), projectsOf(packages));
+  }
+}
+
+function web({ url, login, also }: ConstructorParameters<typeof Reach>[0]): Reach {
+  for (const one of [url, ...also])
+    if (!/^https?:$/.test(URL.canParse(one) ? new URL(one).protocol : ""))
+      throw new SourceError(`${one} is not an HTTP address`);
+  return new Reach({ url, login, also });
+}

@@ -1,0 +1,282 @@
+import { Parser } from "htmlparser2";
+import * as v from "valibot";
+import { limits } from "../../../../core/base/index.ts";
+import { nameFault } from "../../../../core/mirror/index.ts";
+import { SourceError } from "../source.ts";
+
+/** Name of a hash function → digest in hexadecimal digits. */
+type Hashes = Readonly<Record<string, string>>;
+
+/** What an index says about a file of a project (PEP 503, 592, 658, 691, 700, 714, 740). */
+export interface ProjectFile {
+  readonly filename: string;
+  readonly url: string;
+  readonly hashes: Hashes;
+  readonly requiresPython: string | undefined;
+  /** Withdrawn: installers take such a file only if a user names its version. A text is the reason. */
+  readonly yanked: true | string | undefined;
+  /** There is a file with the metadata, at the same address with `.metadata` added. */
+  readonly metadata: true | Hashes | undefined;
+  readonly size: number | undefined;
+  readonly uploadTime: string | undefined;
+  readonly provenance: string | undefined;
+}
+
+/** An entry of a page that cannot be a file of a tree, and why. */
+interface Odd {
+  readonly filename: string;
+  readonly why: string;
+}
+
+/** A page of a project, read from HTML or JSON. */
+export interface Project {
+  /** Whether the whole project is archived, quarantined or deprecated (PEP 792). */
+  readonly status: { readonly status: string; readonly reason?: string | undefined } | undefined;
+  readonly versions: readonly string[] | undefined;
+  readonly files: readonly ProjectFile[];
+  readonly odd: readonly Odd[];
+}
+
+/** Both forms of a page, as named by their files. */
+export const pageKinds = ["json", "html"] as const;
+export type PageKind = (typeof pageKinds)[number];
+
+/** Reads a page; `url` is its address. Throws {@link SourceError} if it is no page of a package index. */
+export function readPage(kind: PageKind, text: string, url: string): Project {
+  return kind === "json" ? readJson(text, url) : readHtml(text, url);
+}
+
+/** Writes the page of a project whose files are in this tree. What a page says, {@link readPage} reads the same. */
+export function writePage(kind: PageKind, name: string, project: Project): string {
+  const files = [...project.files].sort((a, b) => (a.filename < b.filename ? -1 : 1));
+  return kind === "json"
+    ? jsonPage(name, { ...project, files })
+    : htmlPage(name, { ...project, files });
+}
+
+/** Link to a file of this tree, relative so that it works on every server. */
+const here = (name: string, filename: string): string =>
+  `../../files/${name}/${encodeURIComponent(filename)}`;
+
+const hashes = v.record(v.string(), v.string());
+const text = v.fallback(v.optional(v.string()), undefined);
+const statusOf = v.fallback(v.optional(v.object({ status: v.string(), reason: text })), undefined);
+const jsonFile = v.object({
+  filename: v.string(),
+  url: v.string(),
+  hashes,
+  "requires-python": v.nullish(v.string()),
+  yanked: v.optional(v.unknown()),
+  "core-metadata": v.nullish(v.union([v.boolean(), hashes])),
+  "dist-info-metadata": v.nullish(v.union([v.boolean(), hashes])),
+  size: v.fallback(v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(0))), undefined),
+  "upload-time": v.fallback(
+    v.optional(v.pipe(v.string(), v.regex(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,6})?Z$/))),
+    undefined,
+  ),
+  provenance: text,
+});
+const jsonProject = v.object({
+  meta: v.optional(v.object({ "api-version": v.optional(v.string()) })),
+  files: v.array(v.unknown()),
+  versions: v.fallback(v.optional(v.array(v.string())), undefined),
+  "project-status": statusOf,
+});
+
+function readJson(page: string, url: string): Project {
+  let value: unknown;
+  try {
+    value = JSON.parse(page);
+  } catch {
+    throw new SourceError(`${url} is not JSON`);
+  }
+  const parsed = v.safeParse(jsonProject, value);
+  if (!parsed.success)
+    throw new SourceError(
+      `${url} is not a project page of a package index: ${parsed.issues[0].message}`,
+    );
+  const { meta, files, versions, "project-status": status } = parsed.output;
+  checkVersion(meta?.["api-version"], url);
+  const read = files.map((file) => readFile(file, url));
+  return { status, versions, ...sorted(read) };
+}
+
+function readFile(value: unknown, page: string): ProjectFile | Odd {
+  const parsed = v.safeParse(jsonFile, value);
+  if (!parsed.success) {
+    const named = v.safeParse(v.object({ filename: v.string() }), value);
+    const filename = named.success ? named.output.filename : "?";
+    return odd(filename, `its entry in ${page} is malformed: ${parsed.issues[0].message}`);
+  }
+  const file = parsed.output;
+  return checked(page, {
+    filename: file.filename,
+    url: file.url,
+    hashes: file.hashes,
+    requiresPython: file["requires-python"] || undefined,
+    yanked: typeof file.yanked === "string" ? file.yanked || undefined : !!file.yanked || undefined,
+    metadata: file["core-metadata"] ?? file["dist-info-metadata"] ?? undefined,
+    size: file.size,
+    uploadTime: file["upload-time"],
+    provenance: file.provenance,
+  });
+}
+
+/** Makes the address of a file absolute. Returns why the file cannot be imported, if it cannot. */
+function checked(
+  base: string,
+  file: Omit<ProjectFile, "metadata"> & { readonly metadata: boolean | Hashes | undefined },
+): ProjectFile | Odd {
+  const fault = nameFault(file.filename);
+  if (fault !== undefined) return odd(file.filename, fault);
+  const url = URL.canParse(file.url, base) ? new URL(file.url, base) : undefined;
+  if (url === undefined || !/^https?:$/.test(url.protocol))
+    return odd(file.filename, "the index gives no HTTP address for it");
+  return { ...file, url: url.href, metadata: file.metadata || undefined };
+}
+
+/** Bounds the name, which messages show: that of an odd entry may have any length. */
+const odd = (filename: string, why: string): Odd => ({
+  filename: filename.slice(0, limits.nameBytesMax),
+  why,
+});
+
+function sorted(read: readonly (ProjectFile | Odd)[]): Pick<Project, "files" | "odd"> {
+  return {
+    files: read.filter((one) => "url" in one),
+    odd: read.filter((one) => "why" in one),
+  };
+}
+
+/** Refuses a page whose major version is unknown, as PEP 629 demands. */
+function checkVersion(version: string | undefined, url: string): void {
+  if (version !== undefined && !/^1(\.|$)/.test(version))
+    throw new SourceError(
+      `${url} has version ${version} of the package index API; smalti reads version 1`,
+    );
+}
+
+/** The hash functions by which installers check a link, in the order in which we name one. */
+const linkHashes = ["sha256", "sha512", "sha384", "sha224", "sha1", "md5"] as const;
+
+type Attributes = Readonly<Record<string, string>>;
+
+function readHtml(page: string, url: string): Project {
+  const links: Attributes[] = [];
+  const meta = new Map<string, string>();
+  let base: string | undefined;
+  const parser = new Parser({
+    onopentag: (tag, attributes: Attributes) => {
+      const { href, name, content } = attributes;
+      if (tag === "base" && href !== undefined) base ??= href;
+      if (tag === "meta" && name !== undefined) meta.set(name, content ?? "");
+      if (tag === "a" && href !== undefined) links.push(attributes);
+    },
+  });
+  parser.end(page);
+  checkVersion(meta.get("pypi:repository-version"), url);
+  const from = base !== undefined && URL.canParse(base, url) ? new URL(base, url).href : url;
+  const status = meta.get("pypi:project-status");
+  const reason = meta.get("pypi:project-status-reason");
+  return {
+    status: status === undefined ? undefined : { status, reason },
+    versions: undefined,
+    ...sorted(links.flatMap((link) => readLink(link, from))),
+  };
+}
+
+function readLink(link: Attributes, base: string): readonly (ProjectFile | Odd)[] {
+  const { href = "" } = link;
+  if (!URL.canParse(href, base)) return [];
+  const { hash, href: url, pathname } = new URL(href, base);
+  const last = pathname.replace(/^.*\//, "");
+  const filename = decoded(last);
+  if (filename === undefined) return [odd(last, "the name is not UTF-8")];
+  const [, algorithm = "", digest = ""] =
+    /[#&](sha256|sha512|sha384|sha224|sha1|md5)=([0-9a-f]+)/i.exec(hash) ?? [];
+  const file = {
+    filename,
+    url: url.replace(/#.*/, ""),
+    hashes: digest === "" ? {} : { [algorithm.toLowerCase()]: digest },
+    requiresPython: link["data-requires-python"] || undefined,
+    yanked: link["data-yanked"] === "" ? (true as const) : link["data-yanked"],
+    metadata: metadataOf(link["data-core-metadata"] ?? link["data-dist-info-metadata"]),
+    size: undefined,
+    uploadTime: undefined,
+    provenance: link["data-provenance"],
+  };
+  return [checked(base, file)];
+}
+
+function metadataOf(attribute: string | undefined): boolean | Hashes {
+  const [, algorithm, digest] = /^(\w+)=([0-9a-f]+)$/i.exec(attribute ?? "") ?? [];
+  if (algorithm !== undefined && digest !== undefined) return { [algorithm]: digest };
+  return attribute !== undefined && attribute !== "false";
+}
+
+function decoded(segment: string): string | undefined {
+  try {
+    return decodeURIComponent(segment);
+  } catch {
+    return undefined;
+  }
+}
+
+/** There is no time stamp, and keys and files are in a fixed order, so that the same statements give the same page. */
+function jsonPage(name: string, { status, versions, files }: Project): string {
+  const listed = files.map((file) => ({
+    filename: file.filename,
+    url: here(name, file.filename),
+    hashes: Object.fromEntries(Object.entries(file.hashes).sort()),
+    "requires-python": file.requiresPython,
+    yanked: file.yanked,
+    "core-metadata": file.metadata,
+    size: file.size,
+    "upload-time": file.uploadTime,
+    provenance: file.provenance,
+  }));
+  const version = status !== undefined ? "1.4" : versions !== undefined ? "1.1" : "1.0";
+  const page = { meta: { "api-version": version }, name, files: listed };
+  return `${JSON.stringify({ ...page, versions, "project-status": status }, null, 1)}\n`;
+}
+
+function htmlPage(name: string, { status, files }: Project): string {
+  const rows = files.map((file) => {
+    const algorithm = linkHashes.find((one) => file.hashes[one] !== undefined);
+    const hash = algorithm === undefined ? "" : `#${algorithm}=${file.hashes[algorithm]}`;
+    const { yanked, metadata } = file;
+    const attributes = [
+      attribute("href", here(name, file.filename) + hash),
+      attribute("data-requires-python", file.requiresPython),
+      attribute("data-yanked", yanked === true ? "" : yanked),
+      attribute("data-core-metadata", metadata && metadataText(metadata)),
+      attribute("data-provenance", file.provenance),
+    ];
+    return `<a${attributes.join("")}>${escaped(file.filename)}</a><br>`;
+  });
+  return `<!DOCTYPE html>\n${statusTags(status)}<title>${escaped(name)}</title>\n${rows.join("\n")}\n`;
+}
+
+function statusTags(status: Project["status"]): string {
+  if (status === undefined) return "";
+  const tags = [
+    ["repository-version", "1.4"],
+    ["project-status", status.status],
+    ["project-status-reason", status.reason],
+  ] as const;
+  return tags
+    .filter(([, content]) => content !== undefined)
+    .map(([name, content]) => `<meta name="pypi:${name}"${attribute("content", content)}>\n`)
+    .join("");
+}
+
+function metadataText(metadata: true | Hashes): string {
+  const digest = metadata === true ? undefined : metadata["sha256"];
+  return digest === undefined ? "true" : `sha256=${digest}`;
+}
+
+const attribute = (name: string, value: string | undefined): string =>
+  value === undefined ? "" : ` ${name}="${escaped(value)}"`;
+
+const escaped = (raw: string): string =>
+  raw.replace(/[&<>"]/g, (sign) => `&#${sign.charCodeAt(0)};`);

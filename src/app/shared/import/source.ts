@@ -1,0 +1,94 @@
+import type { Leaf } from "../../../core/mirror/index.ts";
+
+/** An external archive cannot be read, or contradicts its own index. */
+export class SourceError extends Error {
+  override readonly name = "SourceError";
+  readonly code = "SOURCE";
+}
+
+/** Kinds of external archives that a tree can follow. */
+export const sourceKinds = ["dir", "rsync", "http", "apt", "npm", "pypi", "git"] as const;
+export type SourceKind = (typeof sourceKinds)[number];
+
+/** A path of an update, with its claimed content. */
+export interface Claim {
+  readonly path: string;
+  readonly leaf: Leaf;
+}
+
+/** A path whose content differs from the source, and why. */
+export interface Mismatch {
+  readonly path: string;
+  readonly why: string;
+}
+
+/** What the check of an update can read. */
+export interface UpdateContent {
+  /**
+   * Reads the update's content for a path into memory. Rejects content of more than `max` bytes: its length is the
+   * publisher's choice. The source's own content gives the bound. Use {@link file} for files of several MiB.
+   */
+  readonly bytes: (path: string, max: number) => Promise<Uint8Array>;
+  /** Writes the update's content for a path to a file that exists until the check ends. */
+  readonly file: (path: string) => Promise<string>;
+  /** Working directory that persists between checks. */
+  readonly work: string;
+}
+
+export interface Progress {
+  readonly onFile?: (path: string) => void;
+  readonly onBytes?: (bytes: number) => void;
+  /** Reports a peculiarity of the archive that the user cannot change. */
+  readonly onNote?: (text: string) => void;
+  /** Reports a path of the source that is omitted. */
+  readonly onOmitted?: (path: string, why: string) => void;
+}
+
+/** One kind of archive that a tree can follow. */
+export interface Source {
+  /** Fetches the current content of the source and returns the directory to publish. `work` persists between calls. */
+  bring(work: string, progress: Progress): Promise<string>;
+  /**
+   * Compares the claims with the source, which this host reads itself. Returns the differences, none if the source has
+   * all of it. Paths without a claim are not checked: a tree may follow a part of its source.
+   */
+  witness(claims: readonly Claim[], seen: UpdateContent): Promise<readonly Mismatch[]>;
+  /** Tells that the result of the last {@link bring} with this `work` was not published. */
+  unpublished?(work: string): Promise<void>;
+}
+
+export const differs = (path: string): Mismatch => ({ path, why: "the source has other bytes" });
+export const missing = (path: string): Mismatch => ({ path, why: "the source does not have it" });
+export const foreign = (path: string): Mismatch => ({
+  path,
+  why: "an import of this kind never creates this path",
+});
+
+/** Number of answers to keep; each may take many megabytes. */
+const answersKept = 64;
+
+/** Memoises `ask` for the most recent names. */
+export function remembered<T>(ask: (name: string) => Promise<T>): (name: string) => Promise<T> {
+  /** Bound: one check: `answersKept` (64) answers; the oldest is dropped. */
+  const asked = new Map<string, Promise<T>>();
+  return (name) => {
+    const found = asked.get(name) ?? ask(name);
+    asked.set(name, found);
+    for (const oldest of asked.keys()) if (asked.size > answersKept) asked.delete(oldest);
+    return found;
+  };
+}
+
+/** Runs `work` for each item, `atOnce` at a time. Rejects with the first error. */
+export async function parallel<T>(
+  items: Iterable<T>,
+  atOnce: number,
+  work: (item: T) => Promise<void>,
+): Promise<void> {
+  const left = items[Symbol.iterator]();
+  await Promise.all(
+    Array.from({ length: atOnce }, async () => {
+      for (let next = left.next(); next.done !== true; next = left.next()) await work(next.value);
+    }),
+  );
+}

@@ -1,0 +1,64 @@
+import { type EpochTrust, fetchSkips } from "../../app/client/trees/index.ts";
+import { messageKinds } from "../../core/mirror/index.ts";
+import type { ProvenSkip } from "../../core/proof/index.ts";
+import type { Reason } from "./waiting.ts";
+
+/** A skip stays in the log forever. It counts as a problem for this long, and as a note afterwards. Milliseconds. */
+const recentMs = 86_400_000;
+/** Skips that are named one by one, the newest. */
+const namedMax = 5;
+
+const next =
+  "this is a bug in smalti: report it with the error in a host's log, and upgrade once it is fixed";
+
+/** What `smalti check` reports about the parts of batches that execution skipped. */
+export async function skipFindings(
+  trust: EpochTrust,
+  servers: readonly string[],
+): Promise<{ readonly problems: readonly Reason[]; readonly notes: readonly Reason[] }> {
+  const byLeaf = new Map<number, ProvenSkip>();
+  const onPage = (page: readonly ProvenSkip[]): void => {
+    for (const proven of page) byLeaf.set(proven.leafIndex, proven);
+  };
+  await fetchSkips(servers, { trust, from: 0, onPage });
+  const all = [...byLeaf.values()].sort((a, b) => b.leafIndex - a.leafIndex);
+  const named = all.slice(0, namedMax);
+  const isRecent = ({ skip }: ProvenSkip): boolean => skip.tsMs > Date.now() - recentMs;
+  const more = `execution skipped ${all.length - named.length} more parts of earlier batches`;
+  return {
+    problems: named.filter(isRecent).map(reasonOf),
+    notes: [
+      ...named.filter((proven) => !isRecent(proven)).map(reasonOf),
+      ...(all.length > namedMax ? [{ why: more, next: "GET /.smalti/v1/skips lists them" }] : []),
+    ],
+  };
+}
+
+function reasonOf(proven: ProvenSkip): Reason {
+  const { commit, tsMs } = proven.skip;
+  const when = new Date(tsMs).toISOString();
+  return {
+    why: `execution skipped ${unitText(proven)} in commit ${commit.index} at ${when}`,
+    next,
+  };
+}
+
+function unitText({ skip, authorName }: ProvenSkip): string {
+  const { unit, id = "", messageKind } = skip;
+  const [kind = String(messageKind)] =
+    Object.entries(messageKinds).find(([, code]) => code === messageKind) ?? [];
+  switch (unit) {
+    case "message":
+      return `a message of kind ${kind} from ${authorName}`;
+    case "messages":
+      return `all messages of kind ${kind} from ${authorName}`;
+    case "update":
+      return `and refused update ${id.slice(0, 16)}`;
+    case "updates":
+      return "and refused all updates of one publisher";
+    case "batch":
+      return "everything but the broadcast";
+    default:
+      return `the task ${unit}`;
+  }
+}

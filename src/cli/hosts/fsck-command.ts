@@ -1,0 +1,67 @@
+import type { Command } from "commander";
+import { homeOf, loadConfig, loadGenesis } from "../../app/host/config/index.ts";
+import { type FsckReport, fsck } from "../../app/host/fsck/index.ts";
+import { CodedError } from "../../core/base/index.ts";
+import { rebuildWarning } from "../../io/ports/index.ts";
+import { pc } from "../lib/colours.ts";
+import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
+import { bytesText, say, sayJson } from "../lib/output.ts";
+import { progressBar } from "../lib/progress.ts";
+
+interface FsckFlags extends CommonOptions {
+  readonly repair?: boolean;
+}
+
+/** `smalti fsck`: checks the data of a stopped host, from the log down to every byte. */
+export function fsckCommand(program: Command): void {
+  withOutput(
+    withHome(
+      program
+        .command("fsck")
+        .description(
+          "check the data of a stopped host: log, directories, and every byte of every file",
+        ),
+    ),
+  )
+    .option("--repair", "fetch missing or damaged content from neighbours")
+    .option(
+      "--from <url...>",
+      "neighbours to fetch from (default: the hosts that this one follows, and the writers)",
+    )
+    .action(run);
+}
+
+async function run(options: FsckFlags): Promise<void> {
+  const directory = homeDirectory(options);
+  const bar = progressBar("checking", "files");
+  const report = await fsck(directory, {
+    servers: options.repair === true ? await neighbours(directory, options) : [],
+    onFile: (done, total) => bar.update(done, total),
+  }).finally(() => bar.stop());
+  if (options.output === "json") sayJson(report);
+  else tell(report);
+  const left = report.problems.filter(({ isRepaired }) => !isRepaired);
+  if (left.length === 0) return;
+  const what = left.some(({ kind }) => kind !== "file")
+    ? `the state is damaged: move data/state away and start the host, which rebuilds it; ${rebuildWarning}`
+    : options.repair === true
+      ? "no neighbour could repair them: name others with --from"
+      : "repair them with --repair, or start the host, which fetches content when clients ask for it";
+  throw new CodedError("INCOMPLETE", `${left.length} problems remain; ${what}`);
+}
+
+async function neighbours(directory: string, options: FsckFlags): Promise<readonly string[]> {
+  if (options.from !== undefined) return options.from;
+  const config = await loadConfig(directory);
+  const { writers } = await loadGenesis(homeOf(directory, config).genesisFile);
+  return [...new Set([...config.sync.from, ...writers.map(({ http }) => http)])];
+}
+
+function tell({ leaves, heights, directories, files, bytes, problems }: FsckReport): void {
+  say(
+    `${leaves} leaves, ${heights} heights, ${directories} directory nodes, ${files} files (${bytesText(bytes)}) checked`,
+  );
+  for (const { kind, what, detail, isRepaired } of problems)
+    say(`${isRepaired ? pc.green("repaired") : pc.red("damaged")} ${kind} ${what}: ${detail}`);
+  if (problems.length === 0) say(pc.green("everything matches the log"));
+}

@@ -1,0 +1,49 @@
+import type { Command } from "commander";
+import { loadConfig } from "../../app/host/config/index.ts";
+import type { CollectionReport } from "../../app/host/node/index.ts";
+import { askJson } from "../../app/shared/http/index.ts";
+import { pc } from "../lib/colours.ts";
+import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
+import { bytesText, say, sayJson, sayTable } from "../lib/output.ts";
+
+/** Time to wait for the host, milliseconds: a collection of millions of files takes long. */
+const patienceMs = 3_600_000;
+
+/** `smalti gc`: makes the running host collect garbage now. */
+export function gcCommand(program: Command): void {
+  withOutput(
+    withHome(
+      program
+        .command("gc")
+        .description("delete content of the running host that no kept height refers to ([retain])"),
+    ),
+  )
+    .option("--dry-run", "only show what would be removed")
+    .action(collect);
+}
+
+async function collect(options: CommonOptions & { readonly dryRun?: boolean }): Promise<void> {
+  const { admin, retain } = await loadConfig(homeDirectory(options));
+  const isDry = options.dryRun === true;
+  const report = await askJson<CollectionReport>(`http://${admin.listen}/gc`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ dry: isDry }),
+    patienceMs,
+  });
+  if (options.output === "json") return sayJson({ ...report, isDry });
+  const { heights, blobs, removed, removedBytes, freedBytes, missing, fetched } = report;
+  const more = heights.more.length === 0 ? "" : `, and ${heights.more.join(", ")}`;
+  sayTable(
+    ["", ""],
+    [
+      ["heights kept", `${heights.from}…${heights.newest}${more} (heights = "${retain.heights}")`],
+      ["blobs before", String(blobs)],
+      [isDry ? "would be removed" : "removed", `${removed} (${bytesText(removedBytes)})`],
+      ["freed in packs", bytesText(freedBytes)],
+      ["missing of kept heights", `${missing}${isDry ? "" : `, ${fetched} fetched`}`],
+    ],
+  );
+  if (missing > fetched && !isDry)
+    say(pc.yellow("no neighbour delivered the rest of what is missing; try again later"));
+}

@@ -1,0 +1,216 @@
+import { join } from "node:path";
+import { type Command, InvalidArgumentError } from "commander";
+import {
+  homeOf,
+  lieKinds,
+  loadConfig,
+  loadGenesis,
+  refuseUnreadableGenesis,
+  unreadablePart,
+  version,
+} from "../../app/host/config/index.ts";
+import type { Outside } from "../../app/host/node/index.ts";
+import { createTestnet, type Lie } from "../../app/host/setup/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { limits } from "../../core/base/index.ts";
+import type { Network } from "../../core/committee/index.ts";
+import { loadKeyFile } from "../../io/files/index.ts";
+import { optimiseLaterIn } from "../cold-code.ts";
+import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
+import { exitCodeOf, exitCodes, note, say, sayJson, sayTable } from "../lib/output.ts";
+import { withRules } from "../lib/protocol-flag.ts";
+import { natural } from "../trees/reading.ts";
+import { surviveHangup } from "./hangup.ts";
+import { steerHeapGrowth } from "./heap-growth.ts";
+import { initCommands } from "./init-commands.ts";
+import { keysCommands } from "./keys-commands.ts";
+import { statusCommand } from "./status-command.ts";
+import { warnIfWeak } from "./weak-committee.ts";
+import { refuseUnreachable, ruleOf } from "./write-genesis.ts";
+
+function writersFlag(text: string): number {
+  const count = natural(text);
+  if (count >= 1 && count <= limits.committeeWritersMax) return count;
+  throw new InvalidArgumentError(`A committee has 1 to ${limits.committeeWritersMax} writers.`);
+}
+
+function collect(value: string, before: readonly string[] = []): readonly string[] {
+  return [...before, value];
+}
+
+/** Verbs for operators of hosts. */
+export function hostCommands(program: Command): void {
+  testnetCommand(program);
+  initCommands(program);
+  startCommand(program);
+  statusCommand(program);
+  keysCommands(program);
+  configCommands(program);
+  withOutput(
+    withHome(program.command("show-node-id").description("print this host's public node key")),
+  ).action(async (options: CommonOptions) => {
+    const { publicKey } = await loadKeyFile(
+      join(homeOf(homeDirectory(options)).keysDirectory, "node.json"),
+      "node",
+    );
+    if (options.output === "json") sayJson({ nodeKey: publicKey });
+    else say(publicKey);
+  });
+}
+
+function testnetCommand(program: Command): void {
+  withRules(program.command("testnet"))
+    .description("create a whole network on this machine: homes, keys, genesis")
+    .option("--writers <n>", "number of writers (4 tolerate one that lies)", writersFlag, 4)
+    .option("--readers <n>", "number of readers", natural, 2)
+    .option("-o, --directory <dir>", "new or empty directory for the homes", "net")
+    .option("--first-port <port>", "first port to use (default: any free ports)", natural)
+    .option("--consensus <name>", "consensus algorithm: dag, pbft or collector (default: dag)")
+    .option("--rule <row>", "commit rule of the dag: three, two or dual")
+    .option("--faults <f>", "Byzantine writers to tolerate", natural)
+    .option(
+      "--byzantine <kind@host>",
+      `a host that lies, such as corrupt@r1; repeat it for several; kinds: ${lieKinds.join(", ")}`,
+      collect,
+    )
+    .option("--json", "print the result as JSON")
+    .action(async (options: TestnetFlags) => {
+      const net = await createTestnet({
+        directory: options.directory,
+        writers: options.writers,
+        readers: options.readers,
+        protocol: options.protocol,
+        embargoes: options.embargoes === true,
+        jointKeys: options.jointKeys === true,
+        liars: new Map((options.byzantine ?? []).flatMap((text) => text.split(",")).map(liarOf)),
+        ...(options.firstPort === undefined ? {} : { firstPort: options.firstPort }),
+        ...(options.consensus === undefined ? {} : { consensus: options.consensus }),
+        ...(options.rule === undefined ? {} : { rule: ruleOf(options.rule) }),
+        ...(options.faults === undefined ? {} : { faults: options.faults }),
+      });
+      warnIfWeak((await loadGenesis(net.genesisFile)).faults);
+      if (options.json) return sayJson(net);
+      sayTable(
+        ["host", "role", "http", "home"],
+        net.hosts.map((host) => [host.name, host.role, host.http, host.home]),
+      );
+      say(`\nstart each with      smalti start --home ${join(net.directory, "NAME")}`);
+      say(`then publish with    smalti publish DIR TREE --home ${net.directory}`);
+    });
+}
+
+interface TestnetFlags {
+  readonly writers: number;
+  readonly readers: number;
+  readonly directory: string;
+  readonly protocol: number;
+  readonly embargoes?: true;
+  readonly jointKeys?: true;
+  readonly firstPort?: number;
+  readonly rule?: string;
+  readonly consensus?: string;
+  readonly faults?: number;
+  readonly byzantine?: readonly string[];
+  readonly json?: boolean;
+}
+
+function liarOf(text: string): [string, Lie] {
+  const [kind, host = ""] = text.split("@");
+  const lie = lieKinds.find((one) => one === kind);
+  if (lie !== undefined && /^[wr]\d+$/.test(host)) return [host, lie];
+  throw new ConfigError(
+    "USAGE",
+    `--byzantine takes KIND@HOST such as corrupt@r1, not ${text}; kinds: ${lieKinds.join(", ")}`,
+  );
+}
+
+function startCommand(program: Command): void {
+  withHome(program.command("start").description("run the host of this home until SIGTERM")).action(
+    async (options: CommonOptions) => {
+      surviveHangup();
+      // Loaded only here: without the service, the other verbs start in half the time.
+      const { outside, SplitReachedError, startNodeWithin } = await import(
+        "../../app/host/node/index.ts"
+      );
+      const stop = new Promise<undefined>((done) => {
+        process.once("SIGTERM", () => done(undefined));
+        process.once("SIGINT", () => done(undefined));
+      });
+      let failure: Error | undefined;
+      const home = homeDirectory(options);
+      const config = await loadConfig(home);
+      optimiseLaterIn(config);
+      steerHeapGrowth(config);
+      do {
+        const node = await startNodeWithin(home, (await aroundOf(home)) ?? outside);
+        failure = await Promise.race([stop, node.failed]);
+        if (failure === undefined) return node.stop();
+        note(`smalti: ${failure.message}`);
+        if (failure instanceof SplitReachedError) await node.stop();
+      } while (failure instanceof SplitReachedError);
+      process.exit(exitCodeOf(failure) === exitCodes.error ? exitCodes.error : exitCodeOf(failure));
+    },
+  );
+}
+
+/** Returns the gateway and links of a host that lies on purpose (`[unsafe] lie`), else `undefined`. Throws CONFIG_*. */
+async function aroundOf(home: string): Promise<Outside | undefined> {
+  const { lie } = (await loadConfig(home)).unsafe;
+  if (lie === "no") return undefined;
+  const { lyingOutside } = await import("../../../testing/faults/index.ts");
+  return lyingOutside(lie, home);
+}
+
+function configCommands(program: Command): void {
+  const config = program.command("config").description("check or show the configuration of a home");
+  withOutput(
+    withHome(
+      config.command("validate").description("check config, genesis and keys without starting"),
+    ),
+  ).action(async (options: CommonOptions) => {
+    const directory = homeDirectory(options);
+    const checked = await loadConfig(directory);
+    const home = homeOf(directory, checked);
+    const network = await loadGenesis(home.genesisFile);
+    for (const { name, http, address } of network.genesis.writers)
+      refuseUnreachable(name, http, address);
+    const { publicKey } = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
+    if (checked.role === "writer" || checked.blobs.s3 !== undefined) {
+      const { blobsOf, checkFirstRole, checkRoleKeys, isFounding } = await import(
+        "../../app/host/node/index.ts"
+      );
+      refuseUnreadableGenesis(network, {
+        source: home.genesisFile,
+        isFounding: await isFounding(home, { network, nodeKey: publicKey }),
+      });
+      await checkFirstRole(home, { role: checked.role, network, nodeKey: publicKey });
+      if (checked.role === "writer") await checkRoleKeys(home.keysDirectory);
+      await blobsOf(checked, home, publicKey);
+    }
+    warnOfUnreadable(network);
+    const facts = {
+      ok: true,
+      role: checked.role,
+      nodeKey: publicKey,
+      group: network.group,
+      writers: network.writers.length,
+    };
+    if (options.output === "json") sayJson(facts);
+    else
+      say(
+        `${home.configFile} is valid (${checked.role} of ${network.genesis.name}, ${network.writers.length} writers, version ${version})`,
+      );
+  });
+  withOutput(
+    withHome(config.command("show").description("show the configuration with all defaults")),
+  ).action(async (options: CommonOptions) => sayJson(await loadConfig(homeDirectory(options))));
+}
+
+/** Warns of a genesis that an earlier release accepted. That of a running network cannot change. */
+function warnOfUnreadable(network: Network): void {
+  const fault = unreadablePart(network);
+  if (fault === undefined) return;
+  note(
+    `${fault}; correct the genesis if the network is new; if it is running, replace the entry before any restart or end of an epoch: smalti publisher grant, smalti member describe`,
+  );
+}

@@ -1,0 +1,185 @@
+import { copyFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { Command } from "commander";
+import {
+  type ConfigInput,
+  checkedEndpoint,
+  homeOf,
+  isAnyAddress,
+  loadGenesis,
+  refuseUnreadableGenesis,
+  splitEndpoint,
+} from "../../app/host/config/index.ts";
+import { createHome, genesisWriter } from "../../app/host/setup/index.ts";
+import { ConfigError, formatJoinRequest, parseGenesis } from "../../app/shared/genesis/index.ts";
+import { askBytes } from "../../app/shared/http/index.ts";
+import { limits } from "../../core/base/index.ts";
+import { signJoinRequest } from "../../core/committee/index.ts";
+import { loadKeyFile, readSaved, replaceFile } from "../../io/files/index.ts";
+import {
+  type CommonOptions,
+  homeDirectory,
+  refuseSecretAsGenesis,
+  withHome,
+  withOutput,
+} from "../lib/context.ts";
+import { note, say, sayJson } from "../lib/output.ts";
+import { type Labelled, labelFlag } from "../members/change.ts";
+import { genesisCommand } from "./genesis-commands.ts";
+import { warnIfWeak } from "./weak-committee.ts";
+
+/** Verbs that create a host and a network: `init`, `genesis make`. */
+export function initCommands(program: Command): void {
+  initCommand(program);
+  genesisCommand(program);
+}
+
+function initCommand(program: Command): void {
+  withOutput(
+    withHome(program.command("init").description("create the home of a host: keys, guard, config")),
+  )
+    .option("--role <role>", "writer or reader", "reader")
+    .option("--moniker <name>", "name shown to people", "smalti")
+    .option("--genesis <file>", "genesis file of the network, copied into the home")
+    .option("--join <url>", "URL of a host: create a request to become a writer of its network")
+    .option(
+      "--label <name=value...>",
+      "with --join: what this host shares with others that may fail with it, such as operator=example",
+      labelFlag,
+    )
+    .option("--listen <host:port>", "address on which the HTTP service listens", "127.0.0.1:8080")
+    .option(
+      "--net <host:port>",
+      "writers: address on which the links to other writers listen",
+      "127.0.0.1:26656",
+    )
+    .option("--external <url>", "URL at which others reach the HTTP service, if not at --listen")
+    .option(
+      "--admin <host:port>",
+      "address of the operator's port; several hosts on one machine need different ones (default: 127.0.0.1:26660)",
+    )
+    .option(
+      "--net-external <host:port>",
+      "writers: address at which others reach the links, if not at --net",
+    )
+    .action(init);
+}
+
+interface InitFlags extends CommonOptions {
+  readonly role: string;
+  readonly moniker: string;
+  readonly listen: string;
+  readonly net: string;
+  readonly external?: string;
+  readonly netExternal?: string;
+  readonly admin?: string;
+  readonly join?: string;
+  readonly label?: Labelled;
+}
+
+/** Returns the addresses at which others reach the host. Throws USAGE for addresses that nobody can reach. */
+function reachedAt(options: InitFlags): { readonly address: string; readonly http: string } {
+  const { listen, net, external, netExternal } = options;
+  const [address, http] = [(netExternal ?? net).trim(), (external ?? `http://${listen}`).trim()];
+  checkedEndpoint(listen, "--listen");
+  checkedEndpoint(net, "--net");
+  if (options.admin !== undefined) checkedEndpoint(options.admin, "--admin");
+  checkedEndpoint(address, "--net-external");
+  if (!URL.canParse(http) || !/^https?:$/.test(new URL(http).protocol))
+    throw new ConfigError(
+      "USAGE",
+      `--external takes a URL like http://host.example:8080, not ${http}`,
+    );
+  if (isAnyAddress(new URL(http).hostname))
+    throw new ConfigError(
+      "USAGE",
+      `others cannot reach a host at ${http}; name a URL that they can reach: --external http://host.example:8080`,
+    );
+  if (isAnyAddress(splitEndpoint(address).host))
+    throw new ConfigError(
+      "USAGE",
+      `others cannot reach a host at ${address}; name an address that they can reach: --net-external host.example:26656`,
+    );
+  return { address, http: http.replace(/\/+$/, "") };
+}
+
+/** Creates the home of a host that is to become a writer, and prints its request for the administrators. */
+async function initJoining(options: InitFlags, url: string): Promise<void> {
+  const { moniker, listen, net, label = [] } = options;
+  const at = reachedAt(options);
+  const from = url.replace(/\/+$/, "");
+  const home = homeOf(homeDirectory(options));
+  const genesisText =
+    options.genesis === undefined ? await genesisFrom(from) : await readSaved(options.genesis);
+  const source = options.genesis ?? from;
+  const network = parseGenesis(genesisText, source);
+  refuseUnreadableGenesis(network, { source, isFounding: false });
+  const { group } = network;
+  const external = options.external === undefined ? {} : { external: at.http };
+  const identity = await createHome(home.directory, {
+    ...{ version: 1, moniker, role: "writer", net: { listen: net } },
+    http: { listen, ...external },
+    ...adminOf(options),
+    sync: { from: [from] },
+  });
+  await writeFile(home.genesisFile, genesisText);
+  const member = { ...genesisWriter(moniker, identity, at), labels: Object.fromEntries(label) };
+  const key = async (role: "node" | "block" | "cosign") =>
+    (await loadKeyFile(join(home.keysDirectory, `${role}.json`), role)).signer;
+  const keys = { node: await key("node"), block: await key("block"), cosign: await key("cosign") };
+  const request = formatJoinRequest(group, signJoinRequest(group, member, keys));
+  await replaceFile(home.joinFile, request, 0o644);
+  // Standard output is the request alone, so that it can be saved with `>`.
+  say(request.trimEnd());
+  if (options.output === "json") return;
+  note(
+    `created ${home.directory}\nsend the request above to the administrators (smalti member add or replace)`,
+  );
+  if (options.genesis === undefined)
+    note(
+      `the genesis came from ${from}, unverified: compare the network's identity ${group} with somebody you trust`,
+    );
+  note(
+    `next: smalti start --home ${home.directory}; the host follows until the administrators admit it`,
+  );
+}
+
+const adminOf = ({ admin }: InitFlags): Pick<ConfigInput, "admin"> =>
+  admin === undefined ? {} : { admin: { listen: admin } };
+
+async function genesisFrom(url: string): Promise<string> {
+  const bytes = await askBytes(`${url}/.smalti/genesis.json`, limits.syncBytesMax);
+  return Buffer.from(bytes).toString();
+}
+
+async function init(options: InitFlags): Promise<void> {
+  refuseSecretAsGenesis(options.genesis);
+  if (options.join !== undefined) return initJoining(options, options.join);
+  const { role, moniker, listen, net } = options;
+  if (role !== "writer" && role !== "reader")
+    throw new ConfigError("USAGE", `--role takes writer or reader, not ${role}`);
+  const at = reachedAt(options);
+  const home = homeOf(homeDirectory(options));
+  if (options.genesis !== undefined) {
+    const network = await loadGenesis(options.genesis);
+    refuseUnreadableGenesis(network, { source: options.genesis, isFounding: true });
+    warnIfWeak(network.faults);
+  }
+  const links = role === "writer" ? { net: { listen: net } } : {};
+  const external = options.external === undefined ? {} : { external: at.http };
+  const http = { listen, ...external };
+  const config: ConfigInput = { version: 1, moniker, role, ...links, http, ...adminOf(options) };
+  const identity = await createHome(home.directory, config);
+  if (options.genesis !== undefined) await copyFile(options.genesis, home.genesisFile);
+  const entry = role === "writer" ? genesisWriter(moniker, identity, at) : identity;
+  if (options.output === "json") return sayJson({ home: home.directory, ...entry });
+  say(`created ${home.directory}`);
+  if (role === "writer")
+    say(`entry of this writer for smalti genesis make:\n${JSON.stringify(entry)}`);
+  const start = `smalti start --home ${home.directory}`;
+  say(
+    options.genesis === undefined
+      ? `next: copy the network's genesis to ${home.genesisFile}, then run: ${start}`
+      : `next: ${start}`,
+  );
+}

@@ -1,0 +1,114 @@
+import { writeFile } from "node:fs/promises";
+import { resolve } from "node:path";
+import { type Command, Option } from "commander";
+import { isAnyAddress, loadGenesis, splitEndpoint } from "../../app/host/config/index.ts";
+import { checkedGenesis, initialRules } from "../../app/host/setup/index.ts";
+import { ConfigError, consensusOf, parseWriterEntry } from "../../app/shared/genesis/index.ts";
+import { jsonPart } from "../../core/base/index.ts";
+import type { Member } from "../../core/committee/index.ts";
+import type { RuleName } from "../../core/dag/index.ts";
+import { readSaved } from "../../io/files/index.ts";
+import { lengthFlag } from "../lib/context.ts";
+import { note, say } from "../lib/output.ts";
+import { withRules } from "../lib/protocol-flag.ts";
+import { publicKeyIn } from "../lib/public-key.ts";
+import { warnIfWeak } from "./weak-committee.ts";
+
+/** Adds the options that say what kind of network begins. */
+export function withGenesis(command: Command): Command {
+  return withRules(command)
+    .requiredOption("--name <name>", "name of the network")
+    .option(
+      "--administrator <key...>",
+      "public keys of the administrators, who grant rights and change the committee; without them, nobody ever can",
+    )
+    .option("--consensus <name>", "consensus algorithm: dag, pbft or collector", "dag")
+    .option("--rule <row>", "commit rule of the dag: three, two or dual (default: three)")
+    .option(
+      "--threshold <k>",
+      "administrators who must sign a change (default: a majority)",
+      Number,
+    )
+    .addOption(
+      new Option("--epoch <time>", "length of an epoch; never: only administrators end it")
+        .argParser(lengthFlag)
+        // Writers change their keys at the end of an epoch, and new hosts start from the state there.
+        .default(lengthFlag("7d"), "7d"),
+    )
+    .option("--out <file>", "file to write", "genesis.json");
+}
+
+/** Options of {@link withGenesis}. */
+export interface GenesisFlags {
+  readonly name: string;
+  readonly administrator?: string[];
+  readonly consensus: string;
+  readonly rule?: string;
+  readonly threshold?: number;
+  readonly epoch: number;
+  readonly protocol: number;
+  readonly embargoes?: true;
+  readonly jointKeys?: true;
+  readonly out: string;
+}
+
+/** Reads a writer's entry from a file. Throws GENESIS_MALFORMED. */
+export async function entryIn(file: string): Promise<Member> {
+  return parseWriterEntry(jsonPart(await readSaved(file)), file);
+}
+
+/** Checks and writes a genesis. The same arguments give the same bytes. Throws GENESIS_*, USAGE, NOT_EMPTY. */
+export async function writeGenesis(
+  writers: readonly Member[],
+  timeMs: number,
+  options: GenesisFlags,
+): Promise<void> {
+  const administrators = (options.administrator ?? []).map(publicKeyIn);
+  for (const { name, http, address } of writers) refuseUnreachable(name, http, address);
+  for (const [i, { name, nodeKey }] of writers.entries())
+    if (writers.findIndex((one) => one.nodeKey === nodeKey) !== i)
+      throw new ConfigError("USAGE", `the writer ${name} is named twice (--writer)`);
+  const text = checkedGenesis({
+    name: options.name,
+    timeMs,
+    ...consensusOf(writers.length, {
+      consensus: options.consensus,
+      ...(options.rule === undefined ? {} : { rule: ruleOf(options.rule) }),
+    }),
+    writers,
+    administrators,
+    threshold: options.threshold ?? Math.floor(administrators.length / 2) + 1,
+    ...(options.epoch === 0 ? {} : { epochMs: options.epoch }),
+    ...initialRules(options),
+    publishers: [],
+  });
+  await writeFile(options.out, text, { flag: "wx" }).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== "EEXIST") throw error;
+    throw new ConfigError(
+      "NOT_EMPTY",
+      `${resolve(options.out)} exists, and a genesis is never overwritten; name another file: --out`,
+    );
+  });
+  if (administrators.length === 0)
+    note(
+      "this network has no administrators: nobody can ever grant rights to publishers or change the committee (--administrator)",
+    );
+  say(`wrote the genesis of ${writers.length} writers to ${resolve(options.out)}`);
+  warnIfWeak((await loadGenesis(options.out)).faults);
+}
+
+/** Throws GENESIS_ADDRESS if the addresses of a writer are ones that others cannot reach. */
+export function refuseUnreachable(name: string, http: string, address: string): void {
+  const isHttp = !/\s/.test(http) && URL.canParse(http) && !isAnyAddress(new URL(http).hostname);
+  if (isHttp && !isAnyAddress(splitEndpoint(address).host)) return;
+  throw new ConfigError(
+    "GENESIS_ADDRESS",
+    `others cannot reach the writer ${name} at ${JSON.stringify(http)} and ${address}; put addresses that they can reach into its entry (smalti init --external, --net-external)`,
+  );
+}
+
+/** Parses the name of a commit rule. Throws USAGE. */
+export function ruleOf(text: string): RuleName {
+  if (text === "three" || text === "two" || text === "dual") return text;
+  throw new ConfigError("USAGE", `--rule takes three, two or dual, not ${text}`);
+}

@@ -1,0 +1,223 @@
+import { existsSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { homedir, tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import type { Command } from "commander";
+import {
+  ClockFile,
+  EpochTrust,
+  ForkError,
+  HopFile,
+  type Lie,
+  MarkFile,
+  type MarkStore,
+  MirrorClient,
+  type Trust,
+  WritersClock,
+} from "../../app/client/trees/index.ts";
+import { loadGenesis } from "../../app/host/config/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { keepLoginOf } from "../../app/shared/http/index.ts";
+import { Ed25519Verifier } from "../../core/crypto/index.ts";
+import { isTreeName } from "../../core/mirror/index.ts";
+import {
+  describeSecretPath,
+  type KeyRole,
+  type LoadedKey,
+  loadKeyFile,
+} from "../../io/files/index.ts";
+import { type Format, note } from "./output.ts";
+
+/** Options shared by several verbs. */
+export interface CommonOptions {
+  readonly home?: string;
+  readonly genesis?: string;
+  readonly from?: readonly string[];
+  readonly key?: string;
+  readonly output?: Format;
+  readonly state?: string;
+  /** Oldest state to accept, seconds since a quorum confirmed it. Only some verbs have this option. */
+  readonly maxAge?: number;
+}
+
+export function homeDirectory(options: CommonOptions): string {
+  return options.home ?? process.env["SMALTI_HOME"] ?? join(homedir(), ".smalti");
+}
+
+export function withHome(command: Command): Command {
+  return command.option("--home <dir>", "home directory (default: SMALTI_HOME, or ~/.smalti)");
+}
+
+export function withOutput(command: Command): Command {
+  return command.option("-o, --output <format>", "table or json", parseFormat, "table");
+}
+
+function parseFormat(text: string): Format {
+  if (text !== "table" && text !== "json")
+    throw new ConfigError("USAGE", `-o takes table or json, not ${text}`);
+  return text;
+}
+
+export function withTrust(command: Command): Command {
+  return withHome(command)
+    .option(
+      "--genesis <file>",
+      "genesis file of the network (default: SMALTI_GENESIS, or that of the home)",
+    )
+    .option(
+      "--from <url...>",
+      "servers to ask; none of them is trusted (default: the writers of the genesis)",
+      addServer,
+    )
+    .option(
+      "--state <dir>",
+      "directory that remembers the newest height seen, to detect rollbacks (default: SMALTI_STATE, or ~/.local/state/smalti)",
+    );
+}
+
+/** Parses a value of `--from`, which takes all words up to the next flag. An address without a scheme means HTTP. */
+function addServer(typed: string, before: readonly string[] | undefined): readonly string[] {
+  const text = typed.trim();
+  const address = /^([\w.-]+|\[[0-9a-f:]+\]):\d{1,5}(\/.*)?$/i.test(text) ? `http://${text}` : text;
+  if (!/^https?:\/\/./.test(address) || !URL.canParse(address))
+    throw new ConfigError(
+      "USAGE",
+      `--from takes addresses such as http://mirror.example:8080, not ${JSON.stringify(text.replace(/^.*@/s, "…@"))}. It reads every word up to the next flag: put other words before it`,
+    );
+  return [...(before ?? []), keepLoginOf(address)];
+}
+
+/** Checks a tree's name; call it before reading files or asking servers. Throws USAGE. */
+export function checkTree(tree: string): void {
+  if (!isTreeName(tree))
+    throw new ConfigError(
+      "USAGE",
+      `${JSON.stringify(tree)} cannot be a tree's name: letters, digits, dots, dashes, underscores and plus signs, starting with a letter or digit, at most 64 characters`,
+    );
+}
+
+/** Parses a duration into seconds: `90`, `90s`, `15m`, `24h`, `7d`, or `none` for no bound. */
+export function secondsFlag(text: string): number {
+  if (text === "none") return Number.POSITIVE_INFINITY;
+  const [, count, unit = "s"] = /^(\d{1,9})([smhd])?$/.exec(text) ?? [];
+  if (count === undefined)
+    throw new ConfigError(
+      "USAGE",
+      `expected a time such as 90s, 15m, 24h, 7d or none, not ${text}`,
+    );
+  return Number(count) * { s: 1, m: 60, h: 3600, d: 86_400 }[unit as "s" | "m" | "h" | "d"];
+}
+
+/** Parses the length of an epoch into milliseconds. `never` is 0: only administrators end it. */
+export function lengthFlag(text: string): number {
+  return text === "never" ? 0 : secondsFlag(text === "none" ? "" : text) * 1000;
+}
+
+/**
+ * Saves the proofs that an error carries to the working directory, or to the one for temporary files if the first
+ * cannot be written. Returns the files.
+ */
+export async function keepEvidence(error: unknown): Promise<readonly string[]> {
+  if (!(error instanceof ForkError)) return [];
+  const files: string[] = [];
+  for (const [i, wire] of error.evidence.entries()) {
+    const name = `fork-${Date.now()}-${i}.evidence`;
+    const save = async (file: string): Promise<unknown> =>
+      writeFile(file, wire, { flag: "wx" }).then(() => files.push(resolve(file)));
+    await save(name)
+      .catch(() => save(join(tmpdir(), name)))
+      .catch((why: unknown) => note(`smalti: cannot save the proof: ${String(why)}`));
+  }
+  return files;
+}
+
+/** The directory in which clients remember what they have seen. */
+export function stateDirectory(options: CommonOptions): string {
+  const base = process.env["XDG_STATE_HOME"] || join(homedir(), ".local", "state");
+  return options.state ?? process.env["SMALTI_STATE"] ?? join(base, "smalti");
+}
+
+function firstExisting(candidates: readonly (string | undefined)[]): string | undefined {
+  return candidates.find((path) => path !== undefined && existsSync(path));
+}
+
+/** The file of the genesis that everything is verified against. */
+export function genesisPath(options: CommonOptions): string {
+  const home = homeDirectory(options);
+  const candidates = [join(home, "config", "genesis.json"), join(home, "genesis.json")];
+  const given = options.genesis ?? process.env["SMALTI_GENESIS"];
+  refuseSecretAsGenesis(given);
+  return given ?? firstExisting(candidates) ?? candidates[0] ?? "";
+}
+
+/** Throws GENESIS_MISSING for a value that names no file and looks like a secret, before another error repeats it. */
+export function refuseSecretAsGenesis(path: string | undefined): void {
+  if (path === undefined || existsSync(path)) return;
+  const shown = describeSecretPath(path);
+  if (shown !== path) throw new ConfigError("GENESIS_MISSING", `no genesis at ${shown}`);
+}
+
+/** Loads the genesis and the epochs since then that this client knows. Everything is verified against them. */
+export async function trustOf(options: CommonOptions): Promise<EpochTrust> {
+  const network = await loadGenesis(genesisPath(options));
+  const hops = new HopFile(stateDirectory(options), network.group);
+  const store = { read: () => hops.read(), write: lenientHops(hops) };
+  return EpochTrust.remembered({ network, verifier: new Ed25519Verifier() }, store);
+}
+
+/** Ignores system errors: without the file, the next run asks servers for the hops to the newest epoch again. */
+function lenientHops(file: HopFile): HopFile["write"] {
+  return (hops) =>
+    file.write(hops).catch((error: NodeJS.ErrnoException) => {
+      if (error.syscall === undefined) throw error;
+    });
+}
+
+export function serversOf(options: CommonOptions, trust: Trust): readonly string[] {
+  const servers = options.from ?? trust.network.writers.map((writer) => writer.http);
+  return servers.map((server) => server.replace(/\/+$/, ""));
+}
+
+/** Warns of system errors and goes on without rollback detection. */
+function lenient(file: MarkFile): MarkStore {
+  const warned = (what: string) => (error: NodeJS.ErrnoException) => {
+    // A damaged file is an error: forgetting what was seen would allow a rollback.
+    if (error.syscall === undefined) throw error;
+    note(
+      `smalti: ${what} ${file.path} (${String(error.code)}): a mirror could roll back to an older state unnoticed; choose another directory with --state`,
+    );
+    return undefined;
+  };
+  return {
+    read: () => file.read().catch(warned("cannot read what this client has seen from")),
+    write: (mark) => file.write(mark).catch(warned("cannot save what this client has seen to")),
+  };
+}
+
+/** Makes a client that reports the servers it refused on standard error. */
+export async function clientOf(
+  options: CommonOptions,
+): Promise<{ readonly trust: EpochTrust; readonly client: MirrorClient }> {
+  const trust = await trustOf(options);
+  const onLie = ({ server, detail }: Lie): void => note(`smalti: refused ${server}: ${detail}`);
+  const marks = lenient(new MarkFile(stateDirectory(options), trust.network.group));
+  const { maxAge: maxAgeS = Number.POSITIVE_INFINITY } = options;
+  const servers = serversOf(options, trust);
+  const file = new ClockFile(stateDirectory(options), trust.network.group);
+  const onWrong = (aheadMs: number): void =>
+    note(
+      `smalti: the clock of this machine is ${Math.abs(Math.round(aheadMs / 1000))} s ${aheadMs > 0 ? "behind" : "ahead of"} those of the writers, which count instead; see: smalti clock`,
+    );
+  const clock = new WritersClock(trust, { file, onWrong });
+  const client = new MirrorClient({ trust, servers, onLie, marks, maxAgeS, clock });
+  return { trust, client };
+}
+
+export async function keyOf(options: CommonOptions, role: KeyRole): Promise<LoadedKey> {
+  const home = homeDirectory(options);
+  const candidates = [
+    join(home, "config", "keys", `${role}.json`),
+    join(home, "keys", `${role}.json`),
+  ];
+  return loadKeyFile(options.key ?? firstExisting(candidates) ?? candidates[0] ?? "", role);
+}

@@ -1,0 +1,29 @@
+import { type Command, InvalidArgumentError } from "commander";
+import { protocolVersions } from "../../core/base/index.ts";
+
+/** Parses a protocol version that this release supports, for commander. */
+export function protocolFlag(text: string): number {
+  const { oldest, newest } = protocolVersions;
+  const version = /^\d{1,5}$/.test(text) ? Number(text) : 0;
+  if (version >= oldest && version <= newest) return version;
+  throw new InvalidArgumentError(`This release supports protocol versions ${oldest} to ${newest}.`);
+}
+
+/** Adds the options that select the rules of a new network. */
+export function withRules(command: Command): Command {
+  return command
+    .option(
+      "--protocol <n>",
+      "protocol version; hosts of releases before 0.3.0 need 1",
+      protocolFlag,
+      protocolVersions.newest,
+    )
+    .option(
+      "--embargoes",
+      "with --protocol 1: take releases under embargo from the beginning; later versions always do",
+    )
+    .option(
+      "--joint-keys",
+      "with --protocol 1: allow threshold keys from the beginning; later versions always do",
+    );
+}

@@ -1,0 +1,87 @@
+import * as v from "valibot";
+import type { EpochReport } from "../../app/host/gateway/index.ts";
+import { isDigest, isPublicKey } from "../../core/base/index.ts";
+
+const text = v.string();
+const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const digest = v.custom<string>((value) => typeof value === "string" && isDigest(value));
+const key = v.custom<string>(isPublicKey);
+const keys = v.array(key);
+
+const change = { id: digest, change: text };
+
+const configuration = v.object({
+  epoch: count,
+  faults: v.object({ n: count, f: count, c: count, k: count }),
+  consensus: v.object({ algorithm: text, parameters: v.unknown() }),
+  members: v.array(v.looseObject({ name: text, nodeKey: key, address: text, http: text })),
+  administrators: keys,
+  threshold: count,
+  lengthMs: count,
+});
+
+/** The protocol versions in a status or an epoch report. */
+export const protocolSchema = v.object({
+  version: count,
+  supported: count,
+  planned: v.optional(count),
+});
+
+const schema = v.object({
+  version: v.literal(1),
+  host: text,
+  network: digest,
+  configuration,
+  sinceMs: count,
+  sinceSize: count,
+  nowMs: count,
+  planned: v.array(
+    v.object({ ...change, waits: v.optional(v.boolean()), impossible: v.optional(text) }),
+  ),
+  proposals: v.array(
+    v.object({ ...change, record: text, signers: keys, missing: count, untilMs: count }),
+  ),
+  next: v.union([v.object({ configuration }), v.object({ fault: text })]),
+  joining: v.array(v.object({ name: text, key, isReady: v.boolean() })),
+  convictedKept: keys,
+  isEnding: v.boolean(),
+  protocol: v.optional(protocolSchema),
+  announced: keys,
+  erased: keys,
+  warnings: v.array(text),
+});
+
+/** Parses the epoch report of an untrusted server. Returns `undefined` if it is malformed. */
+export function readEpochReport(json: unknown): EpochReport | undefined {
+  const read = v.safeParse(schema, json);
+  // The schema mirrors the type, and its checks are those of the branded fields.
+  return read.success && isFlat(read.output) ? (read.output as unknown as EpochReport) : undefined;
+}
+
+/** Whether a value is nested no deeper than a report is. Reports are compared as text, which takes a call per level. */
+function isFlat(value: unknown, levels = 16): boolean {
+  if (typeof value !== "object" || value === null) return true;
+  return levels > 0 && Object.values(value).every((one) => isFlat(one, levels - 1));
+}
+
+/** What administrators decided, as a report has it. Hosts differ in the rest while all goes on. */
+const decided = ({ configuration, planned, proposals }: EpochReport): string =>
+  JSON.stringify([configuration, planned, proposals]);
+
+/** All of a report but for who made it, and when. Hosts agree on it while nothing happens. */
+const whole = ({ host: _, nowMs: __, protocol, ...rest }: EpochReport): string =>
+  JSON.stringify([rest, protocol?.version ?? 1, protocol?.planned]);
+
+/**
+ * Returns a report that is as new as that of an honest host, among those on which more than `f` hosts agree, or else on
+ * whose decisions they agree. If there are none, because something is being decided just now or few answered, among all. Up to `f` of them may lie.
+ */
+export function newestReport(reports: readonly EpochReport[], f: number): EpochReport | undefined {
+  const newest = reports.toSorted(
+    (a, b) => b.configuration.epoch - a.configuration.epoch || b.nowMs - a.nowMs,
+  );
+  const sharing = (among: readonly EpochReport[], part: typeof decided): readonly EpochReport[] =>
+    among.filter((one) => among.filter((other) => part(other) === part(one)).length > f);
+  const shared = sharing(newest, decided);
+  return sharing(shared, whole)[f] ?? shared[f] ?? newest[Math.min(f, newest.length - 1)];
+}

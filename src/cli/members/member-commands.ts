@@ -1,0 +1,420 @@
+import { isDeepStrictEqual } from "node:util";
+import type { Command } from "commander";
+import * as v from "valibot";
+import type { EpochReport } from "../../app/host/gateway/index.ts";
+import { algorithms, ConfigError, consensusOf } from "../../app/shared/genesis/index.ts";
+import { limits } from "../../core/base/index.ts";
+import {
+  type EpochConfiguration,
+  isFractionBudget,
+  labelNames,
+  lineageOf,
+} from "../../core/committee/index.ts";
+import { type FaultBudget, quorumOf } from "../../core/consensus/index.ts";
+import { commitRule, dag, dagParametersOf, mayStall } from "../../core/dag/index.ts";
+import { secretFindings } from "../diagnostics/secret-findings.ts";
+import { byId } from "../lib/by-id.ts";
+import {
+  type CommonOptions,
+  lengthFlag,
+  serversOf,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { note, say, sayJson, sayTable } from "../lib/output.ts";
+import {
+  type DeciderOptions,
+  decideChange,
+  epochReport,
+  type Labelled,
+  labelFlag,
+  memberNamed,
+  newestTrust,
+  publicKeyFlag,
+  signProposedChange,
+  withSigners,
+} from "./change.ts";
+import { requestIn } from "./join-request.ts";
+import { refoundCommand } from "./refound-commands.ts";
+import { protocolOverview, upgradeCommand } from "./upgrade-command.ts";
+
+/** Verbs for the committee and its epochs: `member`, `epoch`. */
+export function memberCommands(program: Command): void {
+  const member = program.command("member").description("list and change the writers");
+  withOutput(
+    withTrust(member.command("ls").description("list the writers of the current epoch")),
+  ).action(list);
+  withOutput(
+    withTrust(
+      member
+        .command("plan")
+        .description("show planned and proposed changes, and the committee if the epoch ended now"),
+    ),
+  ).action(showPlan);
+  withOutput(
+    withTrust(member.command("history").description("list the committees of all epochs")),
+  ).action(history);
+  changing(member);
+  epochCommands(program);
+}
+
+function changing(member: Command): void {
+  withSigners(
+    member
+      .command("add <request>")
+      .description("admit a host as a writer; the request is the output of smalti init --join"),
+  ).action(async (file: string, options: DeciderOptions) =>
+    decideChange({ kind: "add", join: await requestIn(file) }, options),
+  );
+  withSigners(member.command("remove <writer>").description("remove a writer")).action(
+    async (text: string, options: DeciderOptions) => {
+      const { nodeKey } = memberNamed(await membersNow(options), text);
+      return decideChange({ kind: "remove", nodeKey }, options);
+    },
+  );
+  withSigners(
+    member.command("replace <writer> <request>").description("replace a writer by another host"),
+  ).action(async (text: string, file: string, options: DeciderOptions) => {
+    const { nodeKey } = memberNamed(await membersNow(options), text);
+    return decideChange({ kind: "replace", nodeKey, join: await requestIn(file) }, options);
+  });
+  withSigners(
+    member
+      .command("describe <writer>")
+      .description(
+        "change a writer's addresses, and the labels that show what it shares with others",
+      ),
+  )
+    .option("--address <host:port>", "address of its links")
+    .option("--http <url>", "URL of its HTTP service")
+    .option("--label <name=value...>", `labels; names: ${labelNames.join(", ")}`, labelFlag)
+    .action(describe);
+  withSigners(
+    member
+      .command("rotate-keys")
+      .description("end the epoch, so that every writer changes its keys"),
+  ).action((options: DeciderOptions) => decideChange({ kind: "end-epoch" }, options));
+  withSigners(
+    member
+      .command("sign <change>")
+      .description("sign a change that another administrator proposed"),
+  ).action(signProposedChange);
+  withSigners(
+    member.command("withdraw <change>").description("withdraw a proposed or planned change"),
+  ).action(withdraw);
+}
+
+async function membersNow(options: CommonOptions): Promise<EpochConfiguration["members"]> {
+  return (await newestTrust(options)).network.configuration.members;
+}
+
+interface DescribeOptions extends DeciderOptions {
+  readonly address?: string;
+  readonly http?: string;
+  readonly label?: Labelled;
+}
+
+async function describe(text: string, options: DescribeOptions): Promise<void> {
+  const member = memberNamed(await membersNow(options), text);
+  const { address = member.address, http = member.http, label = [] } = options;
+  const labels = { ...member.labels, ...Object.fromEntries(label) };
+  const { nodeKey } = member;
+  return decideChange({ kind: "describe", nodeKey, address, http, labels }, options);
+}
+
+async function withdraw(text: string, options: DeciderOptions): Promise<void> {
+  const { planned, proposals } = await epochReport(options, await newestTrust(options));
+  const { id } = byId([...planned, ...proposals], text, {
+    idOf: (one) => one.id,
+    what: "change",
+    next: "list them with: smalti member plan",
+    code: "USAGE",
+  });
+  return decideChange({ kind: "withdraw", id }, options);
+}
+
+// ── looking ──
+
+async function list(options: CommonOptions): Promise<void> {
+  const { configuration } = (await newestTrust(options)).network;
+  if (options.output === "json") return sayJson(configuration);
+  const { epoch, faults, members, administrators, threshold } = configuration;
+  say(
+    `epoch ${epoch}: ${faults.n} writers, f = ${faults.f}, quorum ${quorumOf(faults)}; ${threshold} of ${administrators.length} administrators must sign a change`,
+  );
+  sayTable(
+    ["writer", "node key", "links", "http", ...labelNames],
+    members.map(({ name, nodeKey, address, http, labels = {} }) => [
+      name,
+      nodeKey.slice(0, 16),
+      address,
+      http,
+      ...labelNames.map((label) => labels[label] ?? ""),
+    ]),
+  );
+}
+
+async function showPlan(options: CommonOptions): Promise<void> {
+  const report = await epochReport(options, await newestTrust(options));
+  if (options.output === "json") return sayJson(report);
+  say(`as reported by ${report.host}; none of it is verified until it is decided`);
+  tellChanges(report);
+  tellNext(report);
+}
+
+function tellChanges({ planned, proposals, joining }: EpochReport): void {
+  if (planned.length + proposals.length === 0) return say("nothing is planned");
+  sayTable(
+    ["change", "what", "state"],
+    [
+      ...planned.map(({ id, change, waits, impossible }) => [
+        id.slice(0, 16),
+        change,
+        impossible === undefined
+          ? waits === true
+            ? "waits for hosts that join"
+            : "planned"
+          : `waits: ${impossible}`,
+      ]),
+      ...proposals.map(({ id, change, missing }) => [
+        id.slice(0, 16),
+        change,
+        `lacks ${missing} signature${missing === 1 ? "" : "s"}`,
+      ]),
+    ],
+  );
+  for (const { name, isReady } of joining)
+    say(
+      `${name} is ${isReady ? "ready" : "not ready yet: it cannot become a writer before it has all data"}`,
+    );
+}
+
+function tellNext(report: EpochReport): void {
+  if ("fault" in report.next)
+    return say(`the epoch cannot end with these changes: ${report.next.fault}`);
+  const { configuration } = report.next;
+  const { n, f } = configuration.faults;
+  const quorum = quorumOf(configuration.faults);
+  say(
+    `if the epoch ended now: epoch ${configuration.epoch}, n = ${n}, f = ${f}, quorum ${quorum}; ${quorum} of ${configuration.members.map(({ name }) => name).join(", ")} must be up`,
+  );
+  for (const key of report.convictedKept) {
+    const name = configuration.members.find(({ nodeKey }) => nodeKey === key)?.name ?? key;
+    note(
+      `${name} is convicted but stays, since a smaller committee would tolerate fewer liars: replace it, or add a writer`,
+    );
+  }
+  for (const warning of report.warnings) note(`not independent: ${warning}`);
+}
+
+async function history(options: CommonOptions): Promise<void> {
+  const { network } = await newestTrust(options);
+  const rows = lineageOf(network).map((one) => ({
+    epoch: one.epoch,
+    group: one.group,
+    since: new Date(one.startMs).toISOString(),
+    size: one.parent?.at.size ?? 0,
+    faults: one.faults,
+    members: one.writers.map(({ name }) => name),
+  }));
+  if (options.output === "json") return sayJson(rows);
+  sayTable(
+    ["epoch", "since", "leaf", "n", "f", "writers"],
+    rows.map(({ epoch, since, size, faults, members }) => [
+      String(epoch),
+      since,
+      String(size),
+      String(faults.n),
+      String(faults.f),
+      members.join(", "),
+    ]),
+  );
+}
+
+// ── epochs ──
+
+function epochCommands(program: Command): void {
+  const epoch = program.command("epoch").description("show and change epochs and their committees");
+  withOutput(
+    withTrust(
+      epoch.command("show").description("show the current epoch and its window of vulnerability"),
+    ),
+  ).action(showEpoch);
+  withOutput(
+    withTrust(
+      epoch.command("verify").description("verify every step from the genesis to this epoch"),
+    ),
+  ).action(verifyEpochs);
+  withSigners(epoch.command("end").description("end the epoch, and apply planned changes")).action(
+    (options: DeciderOptions) => decideChange({ kind: "end-epoch" }, options),
+  );
+  withSigners(
+    epoch.command("rule").description("change the fault budget or the algorithm of the next epoch"),
+  )
+    .requiredOption("--writers <n>", "number of writers", Number)
+    .requiredOption("--faults <f>", "writers that may lie", Number)
+    .option("--crashes <c>", "further writers that may crash", Number, 0)
+    .option("--slack <k>", "slack of the dual rule", Number, 0)
+    .option("--consensus <name>", "consensus algorithm (default: the current one)")
+    .option("--parameters <json>", "its parameters; for the dag: rule, leadersPerRound")
+    .action(changeRule);
+  upgradeCommand(epoch);
+  refoundCommand(epoch);
+  withSigners(
+    epoch
+      .command("length <time>")
+      .description(
+        "end epochs automatically after this time, such as 7d; never: only administrators end them",
+      ),
+  ).action((text: string, options: DeciderOptions) =>
+    decideChange({ kind: "length", lengthMs: lengthFlag(text) }, options),
+  );
+  withSigners(
+    epoch
+      .command("administrators")
+      .description(
+        "replace the administrators from the next epoch on; the old and the new ones must sign",
+      ),
+  )
+    .requiredOption("--administrator <key...>", "public keys of all administrators", publicKeyFlag)
+    .requiredOption("--threshold <k>", "how many of them must sign a change", Number)
+    .action(changeAdministrators);
+}
+
+interface RuleOptions extends DeciderOptions {
+  readonly writers: number;
+  readonly faults: number;
+  readonly crashes: number;
+  readonly slack: number;
+  readonly consensus?: string;
+  readonly parameters?: string;
+}
+
+async function changeRule(options: RuleOptions): Promise<void> {
+  const { writers: n, faults: f, crashes: c, slack: k } = options;
+  const { configuration } = (await newestTrust(options)).network;
+  const present = configuration.consensus.algorithm;
+  const { consensus: algorithm = present } = options;
+  const isSame = algorithm === present;
+  const usual = isSame ? configuration : consensusOf(n, { consensus: algorithm });
+  const parameters =
+    options.parameters === undefined
+      ? usual.consensus.parameters
+      : v.parse(v.pipe(v.string(), v.parseJson()), options.parameters);
+  if (options.parameters !== undefined) refuseIgnored({ n, f, c, k }, { algorithm, parameters });
+  if (algorithm === dag.name) refuseStalling({ n, f, c, k }, parameters);
+  return decideChange(
+    { kind: "rule", faults: { n, f, c, k }, consensus: { algorithm, parameters } },
+    options,
+  );
+}
+
+/** Throws USAGE for parameters that a small committee would accept, although it would run with its defaults. */
+function refuseIgnored(
+  budget: FaultBudget,
+  { algorithm: name, parameters }: EpochConfiguration["consensus"],
+): void {
+  const algorithm = algorithms.find((one) => one.name === name);
+  // The writers refuse other sizes, and say why.
+  const isSize =
+    Number.isInteger(budget.n) && budget.n >= 1 && budget.n <= limits.committeeWritersMax;
+  if (algorithm === undefined || !isSize || !isFractionBudget(budget)) return;
+  const configured = algorithm.configure(parameters, budget);
+  if (configured.ok) return;
+  const defaults = algorithm.configureFraction(budget);
+  if (!defaults.ok || isDeepStrictEqual(parameters, defaults.value.parameters)) return;
+  throw new ConfigError(
+    "USAGE",
+    `this committee would ignore --parameters (${configured.error.detail}), and use ${JSON.stringify(defaults.value.parameters)}; correct them, or omit the option`,
+  );
+}
+
+/** Throws USAGE for a rule that is safe, but that writers which are down could stop. */
+function refuseStalling(budget: FaultBudget, parameters: unknown): void {
+  const said = dagParametersOf(parameters);
+  const rule = said.ok ? commitRule(said.value.rule, budget) : said;
+  if (rule.ok && mayStall(rule.value))
+    throw new ConfigError(
+      "USAGE",
+      `if ${budget.f + budget.c} of these ${budget.n} writers are down, the order may stop for ever; add a writer, and --slack 1`,
+    );
+}
+
+async function changeAdministrators(
+  options: DeciderOptions & {
+    readonly administrator: readonly string[];
+    readonly threshold: number;
+  },
+): Promise<void> {
+  const administrators = options.administrator.flatMap((key) => publicKeyFlag(key));
+  const { threshold } = options;
+  return decideChange({ kind: "administrators", administrators, threshold }, options);
+}
+
+async function showEpoch(options: CommonOptions): Promise<void> {
+  const trust = await newestTrust(options);
+  const report = await epochReport(options, trust);
+  const { lines, notReady } = await protocolOverview(report, trust, options);
+  if (options.output === "json") return sayJson({ ...report, notReady });
+  const { configuration, sinceMs, sinceSize, announced, isEnding } = report;
+  const { epoch, faults, members } = configuration;
+  const quorum = quorumOf(faults);
+  say(
+    `epoch ${epoch}, since ${new Date(sinceMs).toISOString()} (leaf ${sinceSize} of the log), as reported by ${report.host}`,
+  );
+  say(
+    `${faults.n} writers, f = ${faults.f}, quorum ${quorum}: ${members.map(({ name }) => name).join(", ")}`,
+  );
+  if (isEnding)
+    say(
+      `it is ending: ${announced.length} of ${members.length} writers have announced their next keys`,
+    );
+  say(windowText(report, quorum));
+  for (const line of lines) say(line);
+  // Operators read here whether they may stop a writer that they replaced.
+  const sources = { network: trust.network, servers: serversOf(options, trust) };
+  for (const { kind, why, next } of epoch === 0 ? [] : await secretFindings(sources))
+    if (kind === "unconfirmed" || kind === "not-received") say(`${why}: ${next}`);
+}
+
+/** Describes the current window of vulnerability (docs/concepts/epochs.md). */
+function windowText(
+  { configuration, sinceMs, nowMs, erased }: EpochReport,
+  quorum: number,
+): string {
+  const hours = ((Math.max(nowMs, sinceMs) - sinceMs) / 3_600_000).toFixed(1);
+  const { epoch, members, faults } = configuration;
+  const open = `at most ${faults.f} of these ${members.length} writers may be compromised before the next epoch begins; this window is ${hours} h old`;
+  if (epoch === 0) return open;
+  const isClosed = erased.length >= quorum;
+  const before = isClosed
+    ? `epoch ${epoch - 1} is closed: ${erased.length} writers say that its keys are erased`
+    : `epoch ${epoch - 1} is still open: ${erased.length} of the ${quorum} writers needed say that its keys are erased`;
+  return `${open}\n${before}`;
+}
+
+async function verifyEpochs(options: CommonOptions): Promise<void> {
+  const { network } = await newestTrust(options);
+  const lineage = lineageOf(network);
+  if (options.output === "json")
+    return sayJson({
+      ok: true,
+      epoch: network.epoch,
+      group: network.group,
+      steps: lineage.length - 1,
+    });
+  for (const one of lineage.slice(1)) {
+    const refounded = one.parent?.at.refounded;
+    if (refounded !== undefined) {
+      const at = new Date(refounded.timeMs).toISOString();
+      say(
+        `epoch ${one.epoch}: founded anew at ${at} from leaf ${one.parent?.at.size}, by ${refounded.signers.length} administrator${refounded.signers.length === 1 ? "" : "s"}: the previous committee was lost`,
+      );
+      continue;
+    }
+    say(
+      `epoch ${one.epoch}: named by the log at leaf ${one.parent?.at.size}, which ${one.parent?.network.quorum} of the ${one.parent?.network.writers.length} previous writers cosigned`,
+    );
+  }
+  say(`epoch ${network.epoch} follows from the genesis`);
+}

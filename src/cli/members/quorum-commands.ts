@@ -1,0 +1,136 @@
+import { type Command, Option } from "commander";
+import { pollMirrors } from "../../app/client/registers/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import {
+  gridSystem,
+  isPossible,
+  mGridSystem,
+  type QuorumKind,
+  type QuorumSystem,
+  thresholdSystem,
+} from "../../core/quorum/index.ts";
+import { type CommonOptions, serversOf, withOutput, withTrust } from "../lib/context.ts";
+import { listedMirrors } from "../lib/listed-mirrors.ts";
+import { say, sayJson, sayTable } from "../lib/output.ts";
+import { natural } from "../trees/reading.ts";
+import { newestTrust } from "./change.ts";
+
+const systems = { threshold: thresholdSystem, grid: gridSystem, "m-grid": mGridSystem } as const;
+const kinds = ["dissemination", "masking", "opaque"] as const;
+
+interface ShowOptions extends CommonOptions {
+  readonly n: number;
+  readonly f?: number;
+  readonly system?: keyof typeof systems;
+  readonly kind: QuorumKind;
+  readonly down: number;
+}
+
+/** `smalti quorum` and `smalti mirrors`: how many hosts to ask if some of them may lie. */
+export function quorumCommands(program: Command): void {
+  const quorum = program
+    .command("quorum")
+    .description("quorum systems: which hosts to ask if some of them may lie");
+  withOutput(
+    quorum.command("show").description("compare size, load and availability of quorum systems"),
+  )
+    .requiredOption("--n <members>", "number of members", natural)
+    .option(
+      "--f <liars>",
+      "members that may lie (default: as many as the system tolerates)",
+      natural,
+    )
+    .addOption(new Option("--system <name>", "show only this system").choices(Object.keys(systems)))
+    .addOption(
+      new Option("--kind <kind>", "what two quorums must share")
+        .choices(kinds)
+        .default("dissemination"),
+    )
+    .option("--down <share>", "probability that a member is down", share, 0.05)
+    .action(show);
+  const mirrors = program.command("mirrors").description("mirrors of the network");
+  withOutput(
+    withTrust(
+      mirrors
+        .command("poll")
+        .description("find the newest height that more mirrors claim to serve than may lie"),
+    ),
+  ).action(poll);
+}
+
+function share(text: string): number {
+  const value = Number(text);
+  if (!(value >= 0 && value <= 1))
+    throw new ConfigError("USAGE", `--down takes 0 to 1, not ${text}`);
+  return value;
+}
+
+/** Returns the system that tolerates most liars, or exactly `f` if given; `undefined` if there is none. */
+function strongest(
+  name: keyof typeof systems,
+  { n, f, kind }: Pick<ShowOptions, "n" | "f" | "kind">,
+): QuorumSystem | undefined {
+  for (let liars = f ?? Math.floor(n / 3); liars >= (f ?? 0); liars--)
+    if (isPossible(name, { kind, n, f: liars })) return systems[name]({ kind, n, f: liars });
+  return undefined;
+}
+
+/** Returns the systems that exist for these numbers. Throws USAGE if there is none. */
+function systemsOf(options: ShowOptions): readonly QuorumSystem[] {
+  const { n, f, system, kind } = options;
+  if (n < 1 || n > 10_000) throw new ConfigError("USAGE", `--n takes 1 to 10000, not ${n}`);
+  const names = system === undefined ? (["threshold", "grid", "m-grid"] as const) : [system];
+  const found = names.flatMap((name) => strongest(name, options) ?? []);
+  if (found.length > 0) return found;
+  const liars = f === undefined ? "" : ` that tolerates ${f} liars`;
+  throw new ConfigError(
+    "USAGE",
+    `${n} members have no ${kind} ${system ?? "quorum system"}${liars}`,
+  );
+}
+
+function show(options: ShowOptions): void {
+  const rows = systemsOf(options).map((system) => {
+    const { name, f, size, load } = system;
+    return { system: name, f, size, load, availability: system.availability(options.down) };
+  });
+  if (options.output === "json")
+    return sayJson({ n: options.n, kind: options.kind, systems: rows });
+  sayTable(
+    [
+      "system",
+      "liars",
+      "smallest quorum",
+      "load of a member",
+      `available (each down ${options.down})`,
+    ],
+    rows.map(({ system, f, size, load, availability }) => [
+      ...[system, String(f), `${size} of ${options.n}`, `${(100 * load).toFixed(0)} %`],
+      `${(100 * availability).toFixed(4)} %`,
+    ]),
+  );
+}
+
+async function poll(options: CommonOptions): Promise<void> {
+  const trust = await newestTrust(options);
+  const urls = [...new Set([...serversOf(options, trust), ...(await listedMirrors(trust))])];
+  const { system, mirrors, answers, height } = await pollMirrors(urls);
+  const rows = [...answers].map(([member, served]) => ({
+    mirror: mirrors[member] ?? "",
+    height: served,
+  }));
+  if (options.output === "json")
+    return sayJson({
+      height,
+      system: system.name,
+      f: system.f,
+      asked: system.size,
+      of: system.n,
+      mirrors: rows,
+    });
+  sayTable(
+    ["mirror", "says it serves"],
+    rows.map((row) => [row.mirror, String(row.height)]),
+  );
+  say(`more mirrors than may lie (${system.f} of ${system.n}) claim to serve height ${height}`);
+}

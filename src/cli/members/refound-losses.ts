@@ -1,0 +1,37 @@
+import { keepsTooFewHolders } from "../../app/host/committee/index.ts";
+import { type EpochConfiguration, epochOf } from "../../core/committee/index.ts";
+import { signersOf } from "../../core/mirror/index.ts";
+import { embargoCure, embargoText, isClosed, keyCure } from "../diagnostics/secret-findings.ts";
+import {
+  confirmedRow,
+  embargoReports,
+  keyReports,
+  type Sources,
+} from "../diagnostics/secret-reports.ts";
+
+/** Names the threshold keys and embargoes that a refounding with these members loses, each with its cure. */
+export async function secretsLostWith(
+  members: EpochConfiguration["members"],
+  sources: Sources,
+): Promise<readonly string[]> {
+  const { network } = sources;
+  // One surviving host is enough for a refounding, so it must be enough for a warning.
+  const anyServer = { ...sources, enough: 1 };
+  const [keys, embargoes] = await Promise.all([keyReports(anyServer), embargoReports(anyServer)]);
+  const lostKeys = keys.flatMap(({ rows }) => {
+    const { name, publicKey, epoch } = rows.reduce((a, b) => (b.epoch > a.epoch ? b : a));
+    const configuration = epochOf(network, epoch)?.configuration;
+    if (publicKey === undefined || configuration === undefined) return [];
+    const holders = signersOf(configuration);
+    if (!keepsTooFewHolders(network, { epoch, holders }, members)) return [];
+    return `key ${name} is lost with this refounding: it needs ${holders.needs} of its holders in the new committee. Updates that it must sign wait until you ${keyCure(name, publicKey)}`;
+  });
+  const lostEmbargoes = embargoes.flatMap((reports) => {
+    const row = confirmedRow(reports, isClosed);
+    if (row === undefined || !isClosed(row)) return [];
+    const { epoch = network.epoch, needs, id } = row;
+    if (!keepsTooFewHolders(network, { epoch, holders: { needs } }, members)) return [];
+    return `${embargoText(row)} cannot open after this refounding: it needs ${needs} of its holders in the new committee. Afterwards: ${embargoCure(id)}`;
+  });
+  return [...lostKeys, ...lostEmbargoes];
+}

@@ -1,0 +1,213 @@
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as v from "valibot";
+import {
+  ApprovalNeededError,
+  EpochTrust,
+  exportTree,
+  MirrorClient,
+  resubmit,
+  type Trust,
+  verifyAcrossEpochs,
+  verifyReceipt,
+} from "../../app/client/trees/index.ts";
+import { askJson, ServerError } from "../../app/shared/http/index.ts";
+import { CodedError, type Digest, fromBase64 } from "../../core/base/index.ts";
+import { firstEpochOf } from "../../core/committee/index.ts";
+import { type ChangeList, type Leaf, readUpdate } from "../../core/mirror/index.ts";
+import { fractionOf, type SplitGroup } from "../../core/split/index.ts";
+import { changesOf } from "../lib/change-list.ts";
+import { type CommonOptions, serversOf } from "../lib/context.ts";
+import { say, sayJson, sayTable } from "../lib/output.ts";
+import { newestTrust } from "./change.ts";
+import { askSplits, provenSplit } from "./split-answer.ts";
+
+/** `smalti split rejoin`: submits to this group what the other one published since the split. */
+export async function rejoin(options: CommonOptions & { readonly other: string }): Promise<void> {
+  const to = await newestTrust(options);
+  const { verifier } = to;
+  const { parent } = firstEpochOf(to.network);
+  if (parent === undefined)
+    throw new CodedError(
+      "NO_SIBLING",
+      "this network did not come from a split, so there is no other group",
+    );
+  const other = options.other.replace(/\/+$/, "");
+  const { network: group, groups } = await askSplits(other);
+  const sibling = groups
+    .map((row) => provenSplit(row, { network: parent.network, verifier }))
+    .find((split) => split.ok && split.value.group.group === group);
+  const isOther = group !== to.network.group;
+  if (sibling?.ok !== true || sibling.value.parent !== parent.network || !isOther)
+    throw new CodedError("NO_SIBLING", `${other} is not a host of the other group of this split`);
+  const { group: split } = sibling.value;
+  const theirs = fractionOf(parent.network, split);
+  if (!theirs.ok) throw new CodedError(theirs.error.code, theirs.error.detail);
+  const writers = serversOf(options, to);
+  await admit(writers, split);
+  const from = new EpochTrust({ network: theirs.value, verifier });
+  const rows = await resubmitAll({ to, writers, from, other }, split.plan.parent.height);
+  if (options.output === "json") return sayJson(rows);
+  if (rows.length === 0) return say("the other group has published nothing since the split");
+  sayTable(
+    ["their height", "tree", "update", "here"],
+    rows.map(({ height, tree, id, outcome }) => [String(height), tree, id.slice(0, 16), outcome]),
+  );
+}
+
+/** Time that a writer has to admit the other group, and between two polls, milliseconds. */
+const admitMs = 10_000;
+const pauseMs = 100;
+
+/**
+ * Makes the order accept updates that publishers signed for the other group. One writer that does is enough. Throws the
+ * first writer's error if there is none.
+ */
+export async function admit(
+  writers: readonly string[],
+  sibling: Pick<SplitGroup, "group" | "wire">,
+): Promise<void> {
+  const asked = await Promise.allSettled(writers.map((writer) => admitAt(writer, sibling)));
+  const [first] = asked;
+  if (first?.status === "rejected" && asked.every(({ status }) => status === "rejected"))
+    throw first.reason;
+}
+
+async function admitAt(
+  writer: string,
+  { group, wire }: Pick<SplitGroup, "group" | "wire">,
+): Promise<void> {
+  const headers = { "content-type": "application/octet-stream" };
+  const url = `${writer}/.smalti/v1/origins`;
+  const patienceMs = 5000;
+  await askJson(url, { method: "POST", headers, body: wire, patienceMs });
+  for (const startedMs = Date.now(); Date.now() < startedMs + admitMs; await sleep(pauseMs)) {
+    const { admitted } = await askJson<{ admitted: unknown }>(`${url}/${group}`, { patienceMs });
+    if (admitted === true) return;
+  }
+  throw new CodedError(
+    "NO_QUORUM",
+    `${writer} did not admit the other group within ${admitMs / 1000} s`,
+  );
+}
+
+// ── updates ──
+
+interface Listed {
+  readonly height: number;
+  readonly update: string;
+}
+
+const heightsSchema = v.object({
+  heights: v.array(v.object({ height: v.number(), update: v.string() })),
+});
+
+/** Heights in one answer. Servers give no more. */
+const heightsAtOnce = 1000;
+
+/** Yields what made each height after `since`, up to `newest`. Throws INCOMPLETE if the server leaves one out. */
+export async function* heightsAfter(
+  server: string,
+  { since, newest }: { readonly since: number; readonly newest: number },
+): AsyncGenerator<Listed> {
+  for (let next = since + 1; next <= newest; ) {
+    const below = Math.min(next + heightsAtOnce, newest + 1);
+    const url = `${server}/.smalti/v1/heights?limit=${heightsAtOnce}&below=${below}`;
+    const read = v.safeParse(heightsSchema, await askJson<unknown>(url));
+    const listed = new Map(read.success ? read.output.heights.map((row) => [row.height, row]) : []);
+    for (; next < below; next++) {
+      const row = listed.get(next);
+      if (row === undefined)
+        throw new CodedError(
+          "INCOMPLETE",
+          `${server} does not say what made height ${next}; name another host of that group with --other`,
+        );
+      yield row;
+    }
+  }
+}
+
+interface Resubmitted {
+  readonly height: number;
+  readonly tree: string;
+  readonly id: string;
+  readonly outcome: string;
+}
+
+interface Between {
+  readonly to: Trust;
+  readonly writers: readonly string[];
+  readonly from: Trust;
+  readonly other: string;
+}
+
+/** Resubmits what the other group published since the split, in its order. */
+async function resubmitAll(by: Between, since: number): Promise<readonly Resubmitted[]> {
+  const { from: trust, other } = by;
+  const maxAgeS = Number.POSITIVE_INFINITY;
+  const client = new MirrorClient({ trust, servers: [other], maxAgeS });
+  const { height: newest } = await client.newestHead();
+  const rows: Resubmitted[] = [];
+  for await (const listed of heightsAfter(other, { since, newest })) {
+    const row = await resubmitOne(listed, client, by);
+    if (row !== undefined) rows.push(row);
+  }
+  return rows;
+}
+
+/** Resubmits an update after verifying its receipt. Each group decides by itself on rights: their changes stay. */
+async function resubmitOne(
+  { height, update: id }: Listed,
+  client: MirrorClient,
+  { to, writers, from, other }: Between,
+): Promise<Resubmitted | undefined> {
+  const { receipt } = await askJson<{ receipt?: { record?: unknown } }>(
+    `${other}/.smalti/v1/updates/${id}`,
+  );
+  const proven = await verifyAcrossEpochs(from, other, () => verifyReceipt(from, receipt));
+  if (!proven.ok) throw new ServerError(other, 200, proven.error.code, proven.error.detail);
+  if (proven.value.height !== height)
+    throw new ServerError(
+      other,
+      200,
+      "WRONG_PROOF",
+      `the update ${id} did not make height ${height}`,
+    );
+  const wire = fromBase64(String(receipt?.record)) ?? new Uint8Array(0);
+  const update = readUpdate(wire, undefined, from.verifier);
+  if (!update.ok) return undefined;
+  const { record } = update.value;
+  const { bytes: changes, list } = await changesOf(record, [other]);
+  const directory = await mkdtemp(join(tmpdir(), "smalti-rejoin-"));
+  try {
+    const files = await fetchFiles(client, list, directory);
+    const what = { trust: to, writers, update: update.value, changes, files };
+    const outcome = await resubmit(what).catch((error: unknown) => {
+      if (error instanceof ApprovalNeededError) return "lacks signatures; publish it here again";
+      throw error;
+    });
+    return { height, tree: record.tree, id, outcome };
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+/** Downloads the files of a change list to a directory. Returns their local paths by digest. */
+async function fetchFiles(
+  client: MirrorClient,
+  list: ChangeList,
+  directory: string,
+): Promise<ReadonlyMap<Digest, string>> {
+  const leaves = new Map<string, Leaf>();
+  const files = new Map<Digest, string>();
+  // Numbers serve as names, since different paths of a tree may be equal on this file system.
+  for (const [i, { leaf }] of list.changes.entries()) {
+    if (leaf?.kind !== "file" || files.has(leaf.digest)) continue;
+    leaves.set(String(i), leaf);
+    files.set(leaf.digest, join(directory, String(i)));
+  }
+  await exportTree(client, leaves, { directory });
+  return files;
+}

@@ -1,0 +1,231 @@
+import { writeFile } from "node:fs/promises";
+import type { Command } from "commander";
+import type { EpochTrust } from "../../app/client/trees/index.ts";
+import { loadConfig } from "../../app/host/config/index.ts";
+import { ConfigError, withSplit } from "../../app/shared/genesis/index.ts";
+import { askJson } from "../../app/shared/http/index.ts";
+import { CodedError } from "../../core/base/index.ts";
+import { describeGroup, fractionOf } from "../../core/split/index.ts";
+import { readSaved, replaceFile } from "../../io/files/index.ts";
+import { byId } from "../lib/by-id.ts";
+import { pc } from "../lib/colours.ts";
+import {
+  type CommonOptions,
+  genesisPath,
+  homeDirectory,
+  serversOf,
+  withHome,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { note, say, sayJson, sayTable } from "../lib/output.ts";
+import { newestTrust } from "./change.ts";
+import { rejoin } from "./rejoin.ts";
+import { askSplits, provenSplit, type Split, type SplitsAnswer } from "./split-answer.ts";
+
+/** Verbs for the worst case: no side has a quorum any more, and each operator chooses a group to continue with. */
+export function splitCommands(program: Command): void {
+  const split = program
+    .command("split")
+    .description("divide the writers into two groups when they have stopped ordering for good");
+  withOutput(
+    withHome(
+      split
+        .command("propose")
+        .description("propose two groups, based on the known opinions, and consent to them"),
+    ),
+  )
+    .option(
+      "--with <writer>",
+      "put this host into the group of that writer, if it has no enemy there",
+    )
+    .action(propose);
+  withOutput(
+    withTrust(
+      split.command("show").description("list plans, the writers that agreed to them, and groups"),
+    ),
+  ).action(show);
+  withOutput(
+    withHome(
+      split.command("join [plan]").description("consent to a plan, as this host's operator"),
+    ),
+  )
+    .option(
+      "--file <file>",
+      "file with a plan that this host has not received (from split show -o json)",
+    )
+    .action(joinPlan);
+  withOutput(
+    withTrust(
+      split
+        .command("follow <group>")
+        .description(
+          "continue with one of the groups: rewrites the genesis of this home or client",
+        ),
+    ),
+  ).action(follow);
+  withOutput(
+    withTrust(
+      split
+        .command("rejoin")
+        .description("submit to this group what the other one published since the split"),
+    ),
+  )
+    .requiredOption("--other <url>", "URL of a host of the other group")
+    .action(rejoin);
+}
+
+function coded(code: string, message: string): Error {
+  return new CodedError(code, message);
+}
+
+async function operate<T>(options: CommonOptions, path: string, body: object): Promise<T> {
+  const config = await loadConfig(homeDirectory(options));
+  return askJson<T>(`http://${config.admin.listen}${path}`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify(body),
+  });
+}
+
+async function propose(options: CommonOptions & { readonly with?: string }): Promise<void> {
+  const body = options.with === undefined ? {} : { with: options.with };
+  const { id } = await operate<{ id: string }>(options, "/split/propose", body);
+  if (options.output === "json") return sayJson({ plan: id });
+  say(`proposed plan ${id.slice(0, 16)}, and this host agrees to it`);
+  say("it takes effect only once all writers of a side agree; their operators run:");
+  say(`  smalti split join ${id.slice(0, 16)}`);
+}
+
+async function joinPlan(
+  plan: string | undefined,
+  options: CommonOptions & { readonly file?: string },
+): Promise<void> {
+  if ((plan === undefined) === (options.file === undefined))
+    throw new ConfigError("USAGE", "split join takes the id of a plan, or --file");
+  const body =
+    options.file === undefined
+      ? { plan: await wholePlan(plan ?? "", options) }
+      : { wire: await planIn(options.file) };
+  const { id } = await operate<{ id: string }>(options, "/split/join", body);
+  if (options.output === "json") return sayJson({ plan: id });
+  say(
+    `this host agrees to plan ${id.slice(0, 16)}, and signs it once all writers of its side agree`,
+  );
+  say("follow the progress with: smalti split show");
+}
+
+/** Reads a plan from the output of `split show -o json`, or from a file with the plan alone. */
+async function planIn(file: string): Promise<string> {
+  const text = await readSaved(file);
+  try {
+    const json = JSON.parse(text) as { plans?: { wire?: string }[]; wire?: string };
+    const wire = json.wire ?? json.plans?.[0]?.wire;
+    if (typeof wire === "string") return wire;
+  } catch {
+    // Not JSON: the file holds the plan alone.
+  }
+  return text.trim();
+}
+
+async function wholePlan(text: string, options: CommonOptions): Promise<string> {
+  const config = await loadConfig(homeDirectory(options));
+  const { plans } = await askSplits(`http://${config.http.listen}`);
+  const { id } = byId(plans, text, {
+    idOf: (plan) => plan.id,
+    what: "plan that this host knows",
+    next: "pass one from another host with --file",
+  });
+  return id;
+}
+
+// ── looking ──
+
+/** Merges what all servers say about splits: each plan and each group once. Only groups are verified. */
+async function splitsOf(options: CommonOptions): Promise<{
+  readonly trust: EpochTrust;
+  readonly plans: SplitsAnswer["plans"];
+  readonly splits: readonly Split[];
+}> {
+  const trust = await newestTrust(options);
+  const answers = await Promise.allSettled(
+    serversOf(options, trust).map((server) => askSplits(server, { patienceMs: 3000 })),
+  );
+  const reports = answers.flatMap((answer) => (answer.status === "fulfilled" ? answer.value : []));
+  const plans = new Map<string, SplitsAnswer["plans"][0]>();
+  for (const plan of reports.flatMap((report) => report.plans)) {
+    const known = plans.get(plan.id);
+    if ((known?.signed.length ?? 0) <= plan.signed.length) plans.set(plan.id, plan);
+  }
+  const splits = new Map<string, Split>();
+  for (const row of reports.flatMap((report) => report.groups)) {
+    const split = provenSplit(row, trust);
+    if (split.ok) splits.set(split.value.group.group, split.value);
+  }
+  return { trust, plans: [...plans.values()], splits: [...splits.values()] };
+}
+
+async function show(options: CommonOptions): Promise<void> {
+  const { trust, plans, splits } = await splitsOf(options);
+  const groups = splits.map(({ group, parent }) => describeGroup(group, parent));
+  if (options.output === "json") return sayJson({ network: trust.network.group, plans, groups });
+  if (plans.length === 0 && groups.length === 0) return say("no split is proposed");
+  if (plans.length > 0)
+    sayTable(
+      ["plan", "begins at height", "one side", "the other side", "agreed", "signed"],
+      plans.map((plan) => [
+        plan.id.slice(0, 16),
+        String(plan.height),
+        plan.sides[0]?.join(" ") ?? "",
+        plan.sides[1]?.join(" ") ?? "",
+        plan.joining.join(" "),
+        plan.signed.join(" "),
+      ]),
+    );
+  if (groups.length === 0) return;
+  say("\ngroups, proven by the signatures of all their members:");
+  sayTable(
+    ["group", "members", "begins at height", "here"],
+    groups.map(({ group, members, height }) => [
+      group.slice(0, 16),
+      members.map(({ name }) => name).join(" "),
+      String(height),
+      group === trust.network.group ? pc.green("followed") : "",
+    ]),
+  );
+  say("no host switches on its own; choose a group with: smalti split follow GROUP");
+}
+
+// ── choosing ──
+
+async function follow(text: string, options: CommonOptions): Promise<void> {
+  const { trust, splits } = await splitsOf(options);
+  const chosen = byId(splits, text, {
+    idOf: ({ group }) => group.group,
+    what: "proven group",
+    next: "list them with: smalti split show",
+  });
+  const { group, plan, wire } = chosen.group;
+  if (group === trust.network.group) return say(`already following ${group.slice(0, 16)}`);
+  const file = genesisPath(options);
+  if (chosen.parent !== trust.network)
+    throw coded(
+      "WRONG_GROUP",
+      `${file} follows ${trust.network.group.slice(0, 16)}, from which ${group.slice(0, 16)} did not split; start from the genesis before the split`,
+    );
+  const fraction = fractionOf(chosen.parent, chosen.group);
+  if (!fraction.ok) throw coded(fraction.error.code, fraction.error.detail);
+  const before = await readSaved(file);
+  await writeFile(`${file}.before-${group.slice(0, 16)}`, before, { flag: "wx" }).catch(
+    () => undefined,
+  );
+  await replaceFile(file, withSplit(before, wire, trust.hops), 0o644);
+  const names = fraction.value.writers.map(({ name }) => name);
+  if (options.output === "json") return sayJson({ group, genesis: file, members: names });
+  say(
+    `${file} now follows ${group.slice(0, 16)}: ${names.join(", ")}, from height ${plan.parent.height} on`,
+  );
+  note(
+    pc.dim("the previous genesis is saved next to it; a running host must be restarted to follow"),
+  );
+}

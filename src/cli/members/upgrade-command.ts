@@ -1,0 +1,286 @@
+import { type Command, Option } from "commander";
+import type { EpochTrust } from "../../app/client/trees/index.ts";
+import type { EpochReport } from "../../app/host/gateway/index.ts";
+import { CodedError, protocolVersions } from "../../core/base/index.ts";
+import {
+  changeText,
+  decidersOf,
+  missingSignatures,
+  type ProtocolSupport,
+} from "../../core/committee/index.ts";
+import { type SignedChange, signChange, withSignatures } from "../../core/mirror/index.ts";
+import { type LoadedKey, loadKeyFile } from "../../io/files/index.ts";
+import { type CommonOptions, keyOf, serversOf, withOutput, withTrust } from "../lib/context.ts";
+import { listedMirrors } from "../lib/listed-mirrors.ts";
+import { note, say, sayJson } from "../lib/output.ts";
+import { protocolFlag } from "../lib/protocol-flag.ts";
+import {
+  plannedUpgradeText,
+  protocolIn,
+  protocolLines,
+  targetVersion,
+} from "../lib/protocol-text.ts";
+import {
+  type DeciderOptions,
+  epochReport,
+  newestTrust,
+  newRecord,
+  signersOf,
+  submitChange,
+} from "./change.ts";
+import { readProposal, writeProposal } from "./upgrade-proposal.ts";
+import {
+  addressConflicts,
+  type HostReadiness,
+  hasAddressHints,
+  hostReadiness,
+  type WriterReadiness,
+  writerReadiness,
+} from "./upgrade-readiness.ts";
+
+interface UpgradeFlags extends DeciderOptions {
+  readonly to?: number;
+  readonly force?: boolean;
+  readonly proposal?: string;
+}
+
+/** `smalti epoch upgrade`: raises the protocol version of the next epoch. */
+export function upgradeCommand(epoch: Command): void {
+  withOutput(withTrust(epoch.command("upgrade")))
+    .description(
+      "raise the protocol version from the next epoch on; without administrators, a quorum of writers signs with their node keys",
+    )
+    .option(
+      "--sign-with <file...>",
+      "key files of administrators (default: keys/administrator.json in the home directory); others can sign later with --proposal",
+    )
+    .option(
+      "--to <version>",
+      "protocol version (default: the newest of this release)",
+      protocolFlag,
+    )
+    .option(
+      "--force",
+      "upgrade once a quorum of writers is ready; the others stop until they are upgraded",
+    )
+    .addOption(
+      new Option(
+        "--proposal <file>",
+        "add signatures to the upgrade that another administrator proposed in this file",
+      ).conflicts("to"),
+    )
+    .action(upgrade);
+}
+
+async function upgrade(options: UpgradeFlags): Promise<void> {
+  const trust = await newestTrust(options);
+  const proposal =
+    options.proposal === undefined ? undefined : await readProposal(options.proposal, trust);
+  const version = proposal?.upgrade.version ?? options.to ?? protocolVersions.newest;
+  const report = await epochReport(options, trust);
+  if (isSettled(report, version, options)) return;
+  const keys = await deciderKeys(options, trust);
+  // Every signer checks the writers again: the proposal may be old, or its author may lie.
+  const support = await announcementsFor(version, { options, trust, report });
+  const release = protocolVersions.newestSince;
+  const unsigned =
+    proposal?.signed ??
+    signChange(newRecord({ kind: "upgrade", version, release, support }, trust), []);
+  if (proposal !== undefined)
+    note(
+      `signing: ${changeText(proposal.upgrade)}; valid until ${new Date(unsigned.record.untilMs).toISOString()}`,
+    );
+  await signAndSubmit(unsigned, keys, { options, trust });
+}
+
+interface Invocation {
+  readonly options: UpgradeFlags;
+  readonly trust: EpochTrust;
+}
+
+/** Loads the keys that decide an upgrade: those of administrators, or node keys of writers in a network without any. */
+async function deciderKeys(
+  options: DeciderOptions,
+  { network }: EpochTrust,
+): Promise<readonly LoadedKey[]> {
+  if (network.configuration.administrators.length > 0) return signersOf(options);
+  const { signWith } = options;
+  if (signWith === undefined) return [await keyOf(options, "node")];
+  return Promise.all(signWith.map((file) => loadKeyFile(file, "node")));
+}
+
+/** Submits the upgrade if the keys complete its signatures, and otherwise saves it for the next signer. */
+async function signAndSubmit(
+  change: SignedChange,
+  keys: readonly LoadedKey[],
+  { options, trust }: Invocation,
+): Promise<void> {
+  const { configuration } = trust.network;
+  const { id, record } = change;
+  const { administrators } = decidersOf(configuration, record.change);
+  if (!keys.some(({ publicKey }) => administrators.includes(publicKey)))
+    throw new CodedError(
+      "NOT_ADMINISTRATOR",
+      "no given key may sign an upgrade of this network; name one with --sign-with",
+    );
+  const signers = keys.map(({ signer }) => signer);
+  const signed = withSignatures(change, signers, { configuration, verifier: trust.verifier });
+  const signedBy = new Set(signed.signatures.map(([key]) => key));
+  const missing = missingSignatures(configuration, record.change, signedBy);
+  if (missing === 0) return void (await submitChange(signed, { trust, options }));
+  const file = options.proposal ?? `upgrade-${id.slice(0, 16)}.json`;
+  await writeProposal(file, signed);
+  const text = `waits for ${missing} more signature${missing === 1 ? "" : "s"}: give ${file} to the next signer, who runs: smalti epoch upgrade --proposal FILE`;
+  if (options.output === "json") sayJson({ id, state: "waits", missing, file, text });
+  else say(`${id.slice(0, 16)}  ${text}`);
+}
+
+/** Collects the writers' announcements, and warns about hosts that are not ready. Throws UPGRADE_NOT_READY. */
+async function announcementsFor(
+  version: number,
+  { options, trust, report }: Invocation & { readonly report: EpochReport },
+): Promise<readonly ProtocolSupport[]> {
+  const { force = false } = options;
+  const listed = [...joiningServers(report), ...(await listedMirrors(trust))];
+  const hosts = await askHosts([...writerServers(options, trust), ...listed], version);
+  const announced = writerReadiness(hosts, version, trust);
+  const conflicts = await conflictsAmong(hosts, announced, trust);
+  const writers = announced.map((writer) => ({
+    ...writer,
+    problem: writer.problem ?? conflicts.get(writer.host?.server ?? ""),
+  }));
+  warnOfHosts(hosts, conflicts, trust);
+  refuseUnready(writers, { version, force, trust, hasConflicts: conflicts.size > 0 });
+  return writers.flatMap((writer) => writer.support ?? []);
+}
+
+/** Says so if the network runs the version already, or will. Throws USAGE if `--to` names an earlier one. */
+function isSettled(report: EpochReport, version: number, { output, to }: UpgradeFlags): boolean {
+  const { version: present, planned = present } = protocolIn(report);
+  if (to !== undefined && to < present)
+    throw new CodedError(
+      "USAGE",
+      `the network runs protocol version ${present}, and a version is never lowered`,
+    );
+  if (planned < version) return false;
+  const isRunning = present >= version;
+  const text = isRunning
+    ? `the network runs protocol version ${present} already`
+    : plannedUpgradeText(planned);
+  if (output === "json") sayJson({ state: isRunning ? "running" : "planned", missing: 0, text });
+  else say(text);
+  return true;
+}
+
+/** The writers' own addresses, and those of `--from`, which may be the only way to reach one. */
+function writerServers(options: CommonOptions, trust: EpochTrust): readonly string[] {
+  return [...serversOf({}, trust), ...serversOf(options, trust)];
+}
+
+/** The servers of hosts that become writers with the next epoch. */
+function joiningServers({ next, joining }: EpochReport): readonly string[] {
+  const members = "fault" in next ? [] : next.configuration.members;
+  return members.flatMap(({ nodeKey, http }) =>
+    joining.some(({ key }) => key === nodeKey) ? [http] : [],
+  );
+}
+
+function askHosts(servers: readonly string[], version: number): Promise<readonly HostReadiness[]> {
+  const distinct = new Set(servers.map((server) => server.replace(/\/+$/, "")));
+  return Promise.all([...distinct].map((server) => hostReadiness(server, version)));
+}
+
+async function conflictsAmong(
+  hosts: readonly HostReadiness[],
+  writers: readonly WriterReadiness[],
+  { network }: EpochTrust,
+): Promise<ReadonlyMap<string, string>> {
+  if (!hasAddressHints(network)) return new Map();
+  const servers = hosts.flatMap(({ server, name }) => (name === undefined ? [] : [server]));
+  return addressConflicts(
+    servers,
+    writers.flatMap(({ host }) => host?.server ?? []),
+  );
+}
+
+/** Says what the upgrade will do to each host that is not ready. */
+function warnOfHosts(
+  hosts: readonly HostReadiness[],
+  conflicts: ReadonlyMap<string, string>,
+  trust: EpochTrust,
+): void {
+  for (const { server, name, problem, predatesVersions } of hosts) {
+    const host = `warning: ${name} (${server})`;
+    if (predatesVersions)
+      note(
+        `${host} runs ${problem}, which knows nothing of protocol versions: as soon as the upgrade is decided it computes another log, and stays at its present height or exits with SAFETY_VIOLATION; it continues once smalti ${protocolVersions.newestSince} or later is installed`,
+      );
+    else if (name !== undefined && problem !== undefined)
+      note(
+        `${host} runs ${problem}: from the next epoch on it only serves what it has, until smalti ${protocolVersions.newestSince} or later is installed`,
+      );
+    else if (problem !== undefined) note(`warning: ${problem}; its release is unknown`);
+    if (conflicts.has(server))
+      note(
+        `${host} would stop at the end of the epoch: ${conflicts.get(server)}; ${addressCure(trust)}`,
+      );
+  }
+}
+
+function addressCure({ network }: EpochTrust): string {
+  const copy = "give all hosts the same addresses in genesis.json and restart them";
+  return network.configuration.administrators.length === 0
+    ? copy
+    : `${copy}, or fix each address for all: smalti member describe WRITER --address HOST:PORT --http URL`;
+}
+
+interface Requirement {
+  readonly version: number;
+  readonly force: boolean;
+  readonly trust: EpochTrust;
+  readonly hasConflicts: boolean;
+}
+
+/** Throws UPGRADE_NOT_READY unless all writers are ready, or a quorum with `--force`. */
+function refuseUnready(
+  writers: readonly WriterReadiness[],
+  { version, force, trust, hasConflicts }: Requirement,
+): void {
+  const unready = unreadyNames(writers);
+  const ready = writers.length - unready.length;
+  const { quorum } = trust.network;
+  if (unready.length === 0 || (force && ready >= quorum)) return;
+  const install = `install smalti ${protocolVersions.newestSince} or later on them, start them, and run this again (--from adds addresses)`;
+  const steps = [
+    ...(writers.some(({ support }) => support === undefined) ? [install] : []),
+    ...(hasConflicts ? [addressCure(trust)] : []),
+    ready >= quorum
+      ? "--force upgrades without them, and they count as failed writers until they are repaired"
+      : `even --force needs ${quorum} ready writers`,
+  ];
+  throw new CodedError(
+    "UPGRADE_NOT_READY",
+    `${ready} of ${writers.length} writers are ready for protocol version ${version}; not ready: ${unready.join(", ")}; ${steps.join("; ")}`,
+  );
+}
+
+function unreadyNames(writers: readonly WriterReadiness[]): readonly string[] {
+  return writers.flatMap(({ name, problem }) =>
+    problem === undefined ? [] : [`${name} (${problem})`],
+  );
+}
+
+/** The protocol version for `smalti epoch show`: its lines, and the writers that are not ready for the next one. */
+export async function protocolOverview(
+  report: EpochReport,
+  trust: EpochTrust,
+  options: CommonOptions,
+): Promise<{ readonly lines: readonly string[]; readonly notReady: readonly string[] }> {
+  const protocol = protocolIn(report);
+  const version = targetVersion(protocol);
+  // Only an upgrade is worth waiting for writers that are down.
+  if (version === protocol.version) return { lines: protocolLines(protocol, []), notReady: [] };
+  const hosts = await askHosts(writerServers(options, trust), version);
+  const notReady = unreadyNames(writerReadiness(hosts, version, trust));
+  return { lines: protocolLines(protocol, notReady), notReady };
+}

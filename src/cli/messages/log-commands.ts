@@ -1,0 +1,138 @@
+import type { Command } from "commander";
+import { Appender, BroadcastReader } from "../../app/client/broadcast/index.ts";
+import { type Lie, refuseSecret } from "../../app/client/trees/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { assert, type CodedError } from "../../core/base/index.ts";
+import { loadKeyFile, newKey } from "../../io/files/index.ts";
+import { type CommonOptions, serversOf, trustOf, withOutput, withTrust } from "../lib/context.ts";
+import { note, say, sayEvent, sayJson } from "../lib/output.ts";
+import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
+
+/** Lines appended in one batch. */
+const batchLines = 1000;
+
+type AppendOptions = CommonOptions &
+  PrivateKeysFlag & { readonly key?: string; readonly sequence?: number };
+
+function sayPlace(
+  placed: { readonly index: number; readonly count: number },
+  options: CommonOptions,
+): void {
+  if (options.output === "json") return sayJson(placed);
+  say(`${placed.index}${placed.count > 1 ? `…${placed.index + placed.count - 1}` : ""}`);
+}
+
+function indexFlag(text: string): number {
+  if (!/^\d{1,15}$/.test(text)) throw new ConfigError("USAGE", `${text} is not an index`);
+  return Number(text);
+}
+
+/** Yields the lines of a stream as they arrive, byte for byte, without the line feeds (and carriage returns). */
+async function* linesOf(input: AsyncIterable<Buffer>): AsyncGenerator<readonly Buffer[]> {
+  let begun: Buffer[] = [];
+  const whole = (end: Buffer): Buffer => {
+    const line = Buffer.concat([...begun, end]);
+    begun = [];
+    return line.at(-1) === 0x0d ? line.subarray(0, -1) : line;
+  };
+  for await (const piece of input) {
+    const lines: Buffer[] = [];
+    let from = 0;
+    for (let end = piece.indexOf(0x0a); end >= 0; end = piece.indexOf(0x0a, from)) {
+      lines.push(whole(piece.subarray(from, end)));
+      from = end + 1;
+    }
+    if (from < piece.length) begun.push(piece.subarray(from));
+    for (let i = 0; i < lines.length; i += batchLines) yield lines.slice(i, i + batchLines);
+  }
+  if (begun.length > 0) yield [whole(Buffer.alloc(0))];
+}
+
+/** `smalti log append|tail`: writes to and reads from the totally ordered broadcast. */
+export function logCommands(program: Command): void {
+  const log = program.commands.find((command) => command.name() === "log");
+  assert(log !== undefined, "the log command exists");
+  // `log` has options of its own. Those after a subcommand belong to the subcommand.
+  log.enablePositionalOptions();
+  withOutput(
+    withTrust(
+      log
+        .command("append [messages...]")
+        .description("append messages, or the lines of standard input, each exactly once"),
+    ),
+  )
+    .option("--key <file>", "key file of the client, which signs the messages (default: a new key)")
+    .option(
+      "--sequence <n>",
+      "sequence number of the first batch, to repeat a call that failed (default: an unused one)",
+      indexFlag,
+    )
+    .addOption(allowPrivateKeysOption())
+    .action(appendMessages);
+  withOutput(
+    withTrust(
+      log
+        .command("tail")
+        .description("print old and new messages in order, verified against the genesis"),
+    ),
+  )
+    .option(
+      "--index <i>",
+      "start at this index, or `now` for new messages only",
+      (text) => (text === "now" ? text : indexFlag(text)),
+      0,
+    )
+    .option("--count <n>", "stop after this many messages", indexFlag)
+    .action(tailMessages);
+}
+
+async function appendMessages(messages: readonly string[], options: AppendOptions): Promise<void> {
+  const trust = await trustOf(options);
+  const { key, sequence, allowPrivateKeys } = options;
+  const { signer } = key === undefined ? newKey() : await loadKeyFile(key, "publisher");
+  const writers = serversOf(options, trust);
+  const { group } = trust.network;
+  const numbered = sequence === undefined ? {} : { sequence };
+  const appender = new Appender({ writers, group, signer, ...numbered });
+  let appended = 0;
+  const append = async (batch: readonly Uint8Array[]): Promise<void> => {
+    // A key file on standard input arrives as one message for each line.
+    refuseSecret(Buffer.concat(batch), "the input", { allowPrivateKeys, signer });
+    for (const placed of await appender.append(batch)) {
+      appended += placed.count;
+      sayPlace(placed, options);
+    }
+  };
+  try {
+    if (messages.length > 0) return await append(messages.map((text) => Buffer.from(text)));
+    for await (const lines of linesOf(process.stdin)) await append(lines);
+  } catch (error) {
+    // What a client refuses by itself was not sent.
+    const isSent = !["MESSAGE_TOO_LONG", "KEY_UNSAFE"].includes(String((error as CodedError).code));
+    const more = isSent
+      ? ", and some of the next ones may be: look with smalti log tail before you append them again"
+      : "";
+    if (isSent || appended > 0) note(`smalti: ${appended} messages are appended${more}`);
+    throw error;
+  }
+}
+
+async function tailMessages(
+  options: CommonOptions & { readonly index: number | "now"; readonly count?: number },
+): Promise<void> {
+  const trust = await trustOf(options);
+  let left = options.count ?? Number.POSITIVE_INFINITY;
+  if (left === 0) return;
+  const onLie = ({ server, detail }: Lie): void => note(`smalti: refused ${server}: ${detail}`);
+  const servers = serversOf(options, trust);
+  const reader = new BroadcastReader({ trust, servers, from: options.index, onLie });
+  for await (const { index, bytes, client } of reader.messages()) {
+    const message = Buffer.from(bytes).toString();
+    // What is not UTF-8 would come back as other bytes.
+    const isText = Buffer.from(message).equals(bytes);
+    const base64 = isText ? {} : { base64: Buffer.from(bytes).toString("base64") };
+    if (options.output === "json") sayEvent({ index, message, ...base64, client });
+    else say(`${index}\t${message}`);
+    if (--left <= 0) break;
+  }
+}

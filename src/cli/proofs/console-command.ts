@@ -1,0 +1,71 @@
+import { spawn } from "node:child_process";
+import type { Command } from "commander";
+import { configureServer, consolePage, listenOn } from "../../app/host/gateway/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { loginFor } from "../../app/shared/http/index.ts";
+import { readSaved } from "../../io/files/index.ts";
+import { pc } from "../lib/colours.ts";
+import {
+  type CommonOptions,
+  genesisPath,
+  serversOf,
+  trustOf,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { say, sayEvent } from "../lib/output.ts";
+import { natural } from "../trees/reading.ts";
+
+interface ConsoleFlags extends CommonOptions {
+  readonly port?: number;
+  readonly open: boolean;
+}
+
+/** `smalti console`: the page with which a browser verifies the network, from this installation. */
+export function consoleCommand(program: Command): void {
+  withOutput(
+    withTrust(
+      program
+        .command("console")
+        .description("open a page that asks all hosts and verifies their answers in your browser"),
+    ),
+  )
+    .option("--port <port>", "port of the page on this machine (default: a free one)", natural)
+    .option("--no-open", "only print the address")
+    .action(async (options: ConsoleFlags) => {
+      const trust = await trustOf(options);
+      const servers = serversOf(options, trust);
+      for (const url of servers) checkUrl(url);
+      const genesis = await readSaved(genesisPath(options));
+      const server = configureServer();
+      consolePage(server);
+      server.get("/.smalti/genesis.json", (_, reply) =>
+        reply.type("application/json").send(genesis),
+      );
+      const port = await listenOn(server, { host: "127.0.0.1", port: options.port ?? 0 });
+      const from = encodeURIComponent(servers.join(","));
+      const url = `http://127.0.0.1:${port}/.smalti/console.html#from=${from}`;
+      if (options.output === "json") sayEvent({ event: "ready", url });
+      else say(`${pc.green("ready")}: ${url}`);
+      if (options.open) openInBrowser(url);
+      await new Promise<void>((done) => {
+        for (const signal of ["SIGTERM", "SIGINT"] as const) process.once(signal, () => done());
+      });
+      await server.close();
+    });
+}
+
+/** Throws USAGE if a browser cannot use the URL. */
+function checkUrl(url: string): void {
+  if (!URL.canParse(url)) throw new ConfigError("USAGE", `--from takes URLs, not ${url}`);
+  if (new URL(url).username !== "" || "authorization" in loginFor(url))
+    throw new ConfigError("USAGE", "a browser takes no URL with a password: leave it out");
+}
+
+/** Opens a page as the desktop does. Where there is none, the printed address is enough. */
+function openInBrowser(url: string): void {
+  const opener = { darwin: "open", win32: "explorer" }[process.platform as string] ?? "xdg-open";
+  spawn(opener, [url], { stdio: "ignore", detached: true })
+    .on("error", () => undefined)
+    .unref();
+}

@@ -1,0 +1,144 @@
+import type { Command } from "commander";
+import { askDurability, type DurabilityReport } from "../../app/client/trees/index.ts";
+import { CodedError } from "../../core/base/index.ts";
+import { type AuditedMirror, type Copies, copiesOf } from "../../core/durability/index.ts";
+import type { NamedEntry } from "../../core/mirror/index.ts";
+import { pc } from "../lib/colours.ts";
+import {
+  type CommonOptions,
+  checkTree,
+  clientOf,
+  serversOf,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { say, sayJson, sayTable } from "../lib/output.ts";
+import { natural } from "../trees/reading.ts";
+
+interface DurabilityOptions extends CommonOptions {
+  readonly copies: number;
+  readonly mirrors?: boolean;
+}
+
+interface Row extends Copies {
+  readonly path: string;
+  /** How many mirrors can be lost, whichever they are, without losing the path. */
+  readonly survives: number;
+}
+
+/** `smalti durability`: how many mirrors hold each tree, as the writers' audits show. */
+export function durabilityCommand(program: Command): void {
+  withOutput(
+    withTrust(
+      program
+        .command("durability [tree]")
+        .description(
+          "count the copies of every tree, or of all entries of one, as the writers' audits show",
+        ),
+    ),
+  )
+    .option("--copies <n>", "copies wanted; with fewer, the exit code is 7", natural, 3)
+    .option("--mirrors", "also list the mirrors and what the audits showed")
+    .action(show);
+}
+
+async function show(tree: string | undefined, options: DurabilityOptions): Promise<void> {
+  if (tree !== undefined) checkTree(tree);
+  const { trust, client } = await clientOf(options);
+  const { trees } = await client.newestHead();
+  const entries = tree === undefined ? await client.list(trees) : await inTree(client, trees, tree);
+  const report = await askDurability(trust, serversOf(options, trust));
+  if (report.reports <= trust.network.faults.f)
+    throw new CodedError(
+      "NO_QUORUM",
+      `only ${report.reports} of ${report.writers} writers reported their audits, and ${trust.network.faults.f} may lie: that proves nothing; ask more writers with --from`,
+    );
+  const rows = entries.map(({ name }): Row => {
+    const copies = copiesOf(
+      report.mirrors,
+      tree === undefined ? { tree: name } : { tree, path: name },
+    );
+    const path = tree === undefined ? name : `${tree}/${name}`;
+    return { path, ...copies, survives: Math.max(0, copies.newest - 1) };
+  });
+  if (options.output === "json") tellJson(report, rows);
+  else tell(report, rows, options);
+  if (!report.mirrors.some(({ isHeld }) => isHeld))
+    throw new CodedError(
+      "INCOMPLETE",
+      "no mirror has passed the writers' audits yet, so no copy is known; try again in a minute",
+    );
+  const few = rows.filter(({ newest }) => newest < options.copies);
+  if (few.length > 0)
+    throw new CodedError(
+      "INCOMPLETE",
+      `fewer than ${options.copies} mirrors hold ${few
+        .slice(0, 5)
+        .map(({ path }) => path)
+        .join(", ")}${few.length > 5 ? ` and ${few.length - 5} more` : ""}`,
+    );
+}
+
+async function inTree(
+  client: Awaited<ReturnType<typeof clientOf>>["client"],
+  trees: Parameters<typeof client.list>[0],
+  tree: string,
+): Promise<readonly NamedEntry[]> {
+  const found = (await client.list(trees)).find(({ name }) => name === tree)?.entry;
+  if (found?.kind !== "directory") throw new CodedError("NOT_FOUND", `there is no tree ${tree}`);
+  return client.list(found.root);
+}
+
+function tellJson(
+  { network, reports, writers, mirrors }: DurabilityReport,
+  rows: readonly Row[],
+): void {
+  sayJson({
+    ...{ network, reports, writers, copies: rows },
+    mirrors: mirrors.map(({ record, ...audited }) => {
+      const { url, key, trees, from, height, labels } = record;
+      return { url, key, trees, from, height, labels, ...audited };
+    }),
+  });
+}
+
+function tell(
+  { reports, writers, mirrors }: DurabilityReport,
+  rows: readonly Row[],
+  { mirrors: isEach }: DurabilityOptions,
+): void {
+  sayTable(
+    ["path", "copies", "with all history", "operators", "survives the loss of any"],
+    rows.map(({ path, newest, past, operators, survives }) => [
+      ...[path, String(newest), String(past), operators === 0 ? "unknown" : String(operators)],
+      survives === 0 ? pc.red("none") : `${survives} mirror${survives === 1 ? "" : "s"}`,
+    ]),
+  );
+  const held = mirrors.filter(({ isHeld }) => isHeld).length;
+  say(
+    `${reports} of ${writers} writers reported their audits: ${held} mirrors hold what they claim`,
+  );
+  const least = Math.min(...rows.map(({ survives }) => survives));
+  if (rows.length > 0 && least > 0) say(`everything survives the loss of any ${least} mirrors`);
+  if (isEach === true) tellMirrors(mirrors);
+  else
+    for (const { record, vouchers, auditors } of mirrors.filter(({ isHeld }) => !isHeld))
+      say(
+        `${pc.yellow(record.url)} does not count: only ${vouchers} of ${auditors} writers vouch for it`,
+      );
+}
+
+function tellMirrors(mirrors: readonly AuditedMirror[]): void {
+  sayTable(
+    ["mirror", "holds", "from height", "vouched for by", "last passed"],
+    mirrors.map(({ record, vouchers, auditors, rightS }) => [
+      ...[record.url, record.trees.length === 0 ? "everything" : record.trees.join(" ")],
+      ...[String(record.from), `${vouchers} of ${auditors} writers`],
+      rightS === 0 ? "never" : when(rightS),
+    ]),
+  );
+}
+
+function when(timeS: number): string {
+  return new Date(timeS * 1000).toISOString().slice(0, 19).replace("T", " ");
+}

@@ -1,0 +1,81 @@
+import { firstEpochOf } from "../../core/committee/index.ts";
+import { noRule } from "../../core/mirror/index.ts";
+import {
+  embargoFindings,
+  type Finding,
+  keyCure,
+  keyFindings,
+} from "../diagnostics/secret-findings.ts";
+import { keyReports, type Sources } from "../diagnostics/secret-reports.ts";
+import { type CommonOptions, serversOf } from "../lib/context.ts";
+import { say, sayJson, sayTable } from "../lib/output.ts";
+import { newestTrust } from "../members/change.ts";
+import { patternJson, patternText } from "./key-rules.ts";
+import { keysOf, rowsOf } from "./threshold-keys.ts";
+
+/** The states of a key that is made, the worst first. */
+const states = [
+  ["lost", "lost"],
+  ["exposed", "may be exposed"],
+  ["not-received", "is being handed to the present writers"],
+] as const;
+
+function stateOf(findings: readonly Pick<Finding, "kind">[]): string {
+  const found = states.find(([state]) => findings.some(({ kind }) => kind === state));
+  return found?.[1] ?? "ready";
+}
+
+/** `smalti key ls`. Also names the embargoes that a complaint about a key may have exposed. */
+export async function listKeys(options: CommonOptions): Promise<void> {
+  const trust = await newestTrust(options);
+  const sources = { network: trust.network, servers: serversOf(options, trust) };
+  const found = await keysOf(options, trust);
+  const rows = await rowsOf(options, trust);
+  const findings = [...(await keyFindings(sources)), ...(await lostInSplit(found, sources))];
+  const embargoes = (await embargoFindings(sources)).filter(({ kind }) => kind === "exposed");
+  const problemsOf = (name: string): readonly Omit<Finding, "subject">[] =>
+    findings.flatMap(({ subject, ...finding }) => (subject === name ? [finding] : []));
+  const made = found.map(({ name, publicKey, patterns }) => {
+    const epoch = rows.find((row) => row.publicKey === publicKey)?.epoch;
+    const signs = patterns.filter((pattern) => pattern !== noRule);
+    return { name, publicKey, signs, epoch, problems: problemsOf(name) };
+  });
+  const coming = rows.filter(({ publicKey }) => publicKey === undefined);
+  if (options.output === "json")
+    return sayJson([
+      ...made.map((key) => ({ ...key, signs: key.signs.map(patternJson) })),
+      ...coming.map((key) => ({ ...key, problems: problemsOf(key.name) })),
+    ]);
+  const table = [
+    ...made.flatMap(({ name, publicKey, signs, epoch, problems }) => {
+      const [first = "", ...others] = signs.map(patternText);
+      const isReceived = epoch === trust.network.epoch;
+      const state = stateOf(isReceived ? problems : [...problems, { kind: "not-received" }]);
+      return [[name, first, state, publicKey], ...others.map((text) => ["", text, "", ""])];
+    }),
+    ...coming.map(({ name, waitsFor = [] }) => {
+      const waits = waitsFor.length === 0 ? "" : `, waits for ${waitsFor.join(", ")}`;
+      return [name, "", `is being made${waits}`, ""];
+    }),
+  ];
+  if (table.length > 0) sayTable(["name", "signs", "state", "public key"], table);
+  else say("the writers hold no key together; make one with: smalti key create NAME");
+  for (const { why, next } of [...findings, ...embargoes]) say(`\n${why}\n  ${next}`);
+}
+
+/** Keys that the policy still names, although the writers forgot them when the network split. */
+async function lostInSplit(
+  keys: Awaited<ReturnType<typeof keysOf>>,
+  sources: Sources,
+): Promise<readonly Finding[]> {
+  if (keys.length === 0 || firstEpochOf(sources.network).parent === undefined) return [];
+  const held = (await keyReports({ ...sources, enough: 1 })).map(({ rows }) => rows[0].publicKey);
+  return keys
+    .filter(({ publicKey }) => !held.includes(publicKey))
+    .map(({ name, publicKey }) => ({
+      subject: name,
+      kind: "lost",
+      why: `key ${name} was lost when the network split, and updates appear without its signatures`,
+      next: keyCure(name, publicKey),
+    }));
+}

@@ -1,0 +1,107 @@
+import { askAny, type EpochTrust, mostOf } from "../../app/client/trees/index.ts";
+import {
+  certificateMessage,
+  fingerprintOf,
+  keyTexts,
+  openpgpKey,
+} from "../../app/host/signing/index.ts";
+import { ServerError } from "../../app/shared/http/index.ts";
+import { CodedError, fromBase64, fromHex, type PublicKey, toHex } from "../../core/base/index.ts";
+import { logRule, type SignatureForm } from "../../core/mirror/index.ts";
+import { type CommonOptions, serversOf } from "../lib/context.ts";
+import { note } from "../lib/output.ts";
+import { newestTrust } from "../members/change.ts";
+import { keyNamed, rowsOf } from "./threshold-keys.ts";
+
+/** What to do with the public key, for each program. */
+const installs: Readonly<Record<SignatureForm | "log", (name: string) => string>> = {
+  openpgp: (name) =>
+    `save it as /etc/apt/keyrings/${name}.asc, and name that file in the source: Signed-By: /etc/apt/keyrings/${name}.asc`,
+  ssh: (name) =>
+    `save it as allowed_signers; check a file with: ssh-keygen -Y verify -f allowed_signers -I ${name} -n file -s FILE.sshsig < FILE`,
+  minisign: (name) => `save it as ${name}.pub; check a file with: minisign -Vm FILE -p ${name}.pub`,
+  signify: (name) =>
+    `save it as ${name}.pub; check a file with: signify -V -p ${name}.pub -x FILE.sig -m FILE`,
+  nix: () => "add it to trusted-public-keys in nix.conf",
+  note: () => "give it to the program that checks signed notes",
+  log: () => "give it to the monitor or witness, with a writer's address and /.smalti/log",
+};
+
+/** `smalti key show`: prints a public key as other programs take it, and says how to install it. */
+export async function showKey(
+  name: string,
+  options: CommonOptions & { readonly as: SignatureForm | "log" },
+): Promise<void> {
+  const trust = await newestTrust(options);
+  const { publicKey: key, patterns } = await keyNamed(name, options, trust);
+  if (options.as === "log" && !patterns.includes(logRule))
+    throw new CodedError(
+      "NOT_FOUND",
+      `${name} does not sign the log yet; have it do so: smalti key sign ${name} --log`,
+    );
+  if (options.as === "note" && name.includes("+"))
+    throw new CodedError("USAGE", `signed notes allow no + in the name of a key, as ${name} has`);
+  const publicKey = fromHex(key);
+  process.stdout.write(await textOf({ name, publicKey, key }, options, trust));
+  note(installs[options.as](name));
+}
+
+async function textOf(
+  { name, publicKey, key }: { readonly name: string; publicKey: Uint8Array; key: PublicKey },
+  options: CommonOptions & { readonly as: SignatureForm | "log" },
+  trust: EpochTrust,
+): Promise<string> {
+  if (options.as === "log") return keyTexts.note({ name: trust.network.origin, publicKey });
+  if (options.as === "openpgp") {
+    const { createdS, certificate } = await certified(key, options, trust);
+    const of = { name, publicKey, createdS };
+    note(`fingerprint: ${toHex(fingerprintOf(of)).toUpperCase()}`);
+    return openpgpKey(of, certificate);
+  }
+  const number = fromBase64(await numberOf(key, options, trust));
+  const isKnown = number?.length === 8;
+  return keyTexts[options.as]({ name, publicKey, ...(isKnown ? { number } : {}) });
+}
+
+/** The number by which minisign and signify find an imported key. Nothing proves it, so more servers than may lie say it. */
+async function numberOf(
+  key: PublicKey,
+  options: CommonOptions,
+  trust: EpochTrust,
+): Promise<string> {
+  const said = await mostOf(serversOf(options, trust), async (server) => {
+    const rows = await rowsOf({ ...options, from: [server] }, trust);
+    return rows.find((row) => row.publicKey === key)?.number ?? "";
+  });
+  const enough = Math.min(trust.network.faults.f + 1, said.length);
+  const agreed = said.find((one) => said.filter((other) => other === one).length >= enough);
+  if (agreed !== undefined) return agreed;
+  throw new CodedError("NO_QUORUM", "the servers name different keys; ask others: --from URL…");
+}
+
+/** The key's signature under its name. The key itself proves it, so any server can supply it. */
+async function certified(
+  key: PublicKey,
+  options: CommonOptions,
+  trust: EpochTrust,
+): Promise<{ readonly createdS: number; readonly certificate: Uint8Array }> {
+  const { answer } = await askAny(serversOf(options, trust), async (server) => {
+    const rows = await rowsOf({ ...options, from: [server] }, trust);
+    const {
+      name = "",
+      createdS = 0,
+      certificate = "",
+    } = rows.find((row) => row.publicKey === key) ?? {};
+    const signature = fromBase64(certificate);
+    const message = certificateMessage({ name, publicKey: fromHex(key), createdS });
+    if (signature !== undefined && trust.verifier.verify(key, message, signature))
+      return { createdS, certificate: signature };
+    throw new ServerError(
+      server,
+      200,
+      "NOT_FOUND",
+      "the writers have not signed the key's name yet",
+    );
+  });
+  return answer;
+}

@@ -1,0 +1,76 @@
+import {
+  certifiedPolicy,
+  type EpochTrust,
+  type LocalLeaf,
+  type Plan,
+} from "../../app/client/trees/index.ts";
+import { whyUnsignable } from "../../app/host/signing/index.ts";
+import { isCovered, type KeyRule, signingRules } from "../../core/mirror/index.ts";
+import { type Finding, keyFindings } from "../diagnostics/secret-findings.ts";
+import { note } from "../lib/output.ts";
+
+/** A key that cannot sign at present, and the tree whose files it must sign. */
+export interface UnusableKey extends Finding {
+  readonly tree: string;
+}
+
+/** The signing rules of the certified policy. */
+export async function certifiedRules(
+  trust: EpochTrust,
+  servers: readonly string[],
+): Promise<readonly KeyRule[]> {
+  return signingRules((await certifiedPolicy(trust, servers)) ?? { publishers: [] });
+}
+
+/** The keys of these rules that are lost, or that the present writers have not received. */
+export async function unusableKeys(
+  rules: readonly KeyRule[],
+  { network }: EpochTrust,
+  servers: readonly string[],
+): Promise<readonly UnusableKey[]> {
+  if (rules.length === 0) return [];
+  const findings = await keyFindings({ network, servers });
+  return findings
+    .filter(({ kind }) => kind === "lost" || kind === "not-received")
+    .flatMap((finding) => {
+      const trees = rules.flatMap(({ name, rule }) => (name === finding.subject ? rule.tree : []));
+      return [...new Set(trees)].map((tree) => ({ ...finding, tree }));
+    });
+}
+
+interface Release {
+  readonly trust: EpochTrust;
+  readonly writers: readonly string[];
+  readonly plan: Pick<Plan, "tree" | "changes">;
+  readonly local: ReadonlyMap<string, LocalLeaf>;
+}
+
+/**
+ * Warns if the writers will not be able to sign an embargoed release: they see its files only when the embargo ends. It
+ * is no error, because administrators can still change the rule or replace the key.
+ */
+export async function warnIfUnsignable({ trust, writers, plan, local }: Release): Promise<void> {
+  const all = await certifiedRules(trust, writers).catch((error: unknown) => {
+    note(`smalti: cannot check whether the writers can sign this release: ${String(error)}`);
+    return [];
+  });
+  const rules = all.filter(
+    ({ rule }) => rule.tree === plan.tree && plan.changes.some(({ path }) => isCovered(rule, path)),
+  );
+  if (rules.length === 0) return;
+  const outcome = rules.every(({ rule }) => rule.patienceS !== undefined)
+    ? "will appear late and unsigned"
+    : "will not appear at its time";
+  for (const { why, next } of await unusableKeys(rules, trust, writers))
+    note(`smalti: warning: this release ${outcome}: ${why}\n  ${next}`);
+  const files = new Map(
+    [...local.values()].flatMap(({ leaf, file }) =>
+      leaf.kind === "file" ? [[leaf.digest, file] as const] : [],
+    ),
+  );
+  const why = await whyUnsignable(plan.changes, rules, files);
+  if (why !== undefined)
+    note(
+      `smalti: warning: this release ${outcome}: ${why}\n  withdraw it (smalti embargo withdraw ID) and publish corrected files, or have an administrator end the rule before then: smalti key unsign ${rules[0]?.name} PATTERN`,
+    );
+}

@@ -1,0 +1,82 @@
+import complete from "@bomb.sh/tab/commander";
+import { Argument, type Command } from "commander";
+import { say } from "../lib/output.ts";
+
+interface VerbModule {
+  readonly verbs: readonly string[];
+  readonly load: () => Promise<(program: Command) => void>;
+}
+
+/**
+ * Scripts that ask `smalti completion SHELL -- WORDS` what can come next. Where it knows nothing, the shell completes
+ * names of files. Typed words are passed on as they are, and never evaluated: they may contain `$(…)` or `> file`. A
+ * line that begins with a colon is for the scripts of @bomb.sh/tab.
+ */
+const scripts = {
+  bash: `_smalti() {
+  local line
+  COMPREPLY=()
+  while IFS= read -r line; do
+    [[ $line == :* ]] || COMPREPLY+=("\${line%%$'\\t'*}")
+  done < <(smalti completion bash -- "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+}
+complete -o bashdefault -o default -F _smalti smalti`,
+  zsh: `#compdef smalti
+_smalti() {
+  local line
+  local -a found
+  while IFS= read -r line; do
+    [[ $line == :* ]] || found+=("\${line/$'\\t'/:}")
+  done < <(smalti completion zsh -- "\${(@Q)words[2,CURRENT]}" 2>/dev/null)
+  if (( $#found )); then _describe smalti found; else _files; fi
+}
+if [[ $funcstack[1] == _smalti ]]; then _smalti "$@"; else compdef _smalti smalti; fi`,
+  fish: `function __smalti_complete
+    set -l words (commandline -opc) (commandline -ct)
+    set -l found (smalti completion fish -- $words[2..] 2>/dev/null | string match -v ':*')
+    if set -q found[1]
+        printf '%s\\n' $found
+    else
+        __fish_complete_path $words[-1]
+    end
+end
+complete -c smalti -f -a '(__smalti_complete)'`,
+} as const;
+
+const own = "completion";
+
+/** Defines the verbs that `words` can mean. A single unfinished word can mean all that begin with it. */
+async function define(
+  program: Command,
+  modules: readonly VerbModule[],
+  { words, isDescribed }: { readonly words: readonly string[]; readonly isDescribed: boolean },
+): Promise<void> {
+  const [word = "", ...more] = words;
+  const isMeant = (verb: string): boolean =>
+    more.length > 0 ? verb === word : verb.startsWith(word);
+  for (const { verbs, load } of modules) {
+    if (verbs.includes(own) || !verbs.some(isMeant)) continue;
+    // Loading all modules takes longer than everything else.
+    if (more.length > 0 || isDescribed) (await load())(program);
+    else for (const verb of verbs) program.command(verb);
+  }
+}
+
+/** `smalti completion`, which completes the verbs of all modules. */
+export function completionCommand(modules: readonly VerbModule[]): (program: Command) => void {
+  return (program) => {
+    program
+      .command(own)
+      .description("print the script with which a shell completes commands and options")
+      .addArgument(new Argument("<shell>", "the shell").choices(Object.keys(scripts)))
+      .argument("[words...]", "words after smalti: print what the last one can become instead")
+      .action(async (shell: keyof typeof scripts, words: readonly string[]) => {
+        if (words.length === 0) return say(scripts[shell]);
+        await define(program, modules, { words, isDescribed: shell !== "bash" });
+        const completion = complete(program);
+        // The library adds a verb of its own, which this one replaces.
+        completion.commands.delete("complete");
+        completion.parse([...words]);
+      });
+  };
+}

@@ -1,0 +1,45 @@
+import type { Command } from "commander";
+import { type Finding, testClient } from "../../../testing/clients/index.ts";
+import { CodedError } from "../../core/base/index.ts";
+import { pc } from "../lib/colours.ts";
+import { type CommonOptions, withOutput } from "../lib/context.ts";
+import { note, say, sayJson, sayTable } from "../lib/output.ts";
+
+const duties = { get: "print the file", absent: "say that nothing is there", refuse: "refuse" };
+
+/** `smalti conformance`: tests another client against servers that lie. */
+export function conformanceCommand(program: Command): void {
+  withOutput(
+    program
+      .command("conformance <command...>")
+      .description(
+        "test whether a client, in any language, takes what is right and nothing else; write -- before a command with options",
+      ),
+  )
+    .option("--only <text>", "only cases whose name contains this text")
+    .action(async (command: readonly string[], options: CommonOptions & { only?: string }) => {
+      const { only = "" } = options;
+      const isJson = options.output === "json";
+      const findings = await testClient(command, {
+        only: (name) => name.includes(only),
+        onDone: ({ name, fault }) => {
+          if (fault !== undefined && !isJson) note(`${pc.red("wrong")}: ${name}: it ${fault}`);
+        },
+      });
+      if (findings.length === 0)
+        throw new CodedError("USAGE", `no case has a name with ${JSON.stringify(only)}`);
+      if (isJson) sayJson({ ok: findings.every(({ fault }) => fault === undefined), findings });
+      else sayTable(["about", "case", "it must", ""], findings.map(rowOf));
+      const wrong = findings.filter(({ fault }) => fault !== undefined).length;
+      if (wrong > 0)
+        throw new CodedError(
+          "VERIFICATION_FAILED",
+          `wrong in ${wrong} of ${findings.length} cases`,
+        );
+      if (!isJson) say(`${pc.green("right")} in all ${findings.length} cases`);
+    });
+}
+
+function rowOf({ about, name, must, fault }: Finding): readonly string[] {
+  return [about, name, duties[must], fault === undefined ? pc.green("right") : pc.red("wrong")];
+}

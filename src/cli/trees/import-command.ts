@@ -1,0 +1,222 @@
+import { createHash } from "node:crypto";
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Command, Option } from "commander";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import {
+  kindOf,
+  openSource,
+  type SourceOptions,
+  type SourceSpec,
+  savedLogin,
+  sourceKinds,
+  withoutLogin,
+} from "../../app/shared/import/index.ts";
+import { limits } from "../../core/base/index.ts";
+import type { UpdateSource } from "../../core/mirror/index.ts";
+import {
+  checkTree,
+  homeDirectory,
+  secondsFlag,
+  trustOf,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { bytesText, note } from "../lib/output.ts";
+import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
+import { progressBar } from "../lib/progress.ts";
+import { Omissions } from "./omissions.ts";
+import { maxDeleteOption, type PublishFlags, publish } from "./publish-commands.ts";
+
+interface ImportFlags extends PublishFlags {
+  readonly observers?: true | number;
+  readonly patience: number;
+  readonly every?: number;
+  readonly cache?: string;
+  readonly keep?: boolean;
+  readonly suite?: readonly string[];
+  readonly component?: readonly string[];
+  readonly arch?: readonly string[];
+  readonly keyring?: string;
+  readonly package?: readonly string[];
+  readonly lock?: string;
+  readonly also?: readonly string[];
+}
+
+/** `smalti import`: mirrors an archive from outside the network into a tree. */
+export function importCommand(program: Command): void {
+  withOutput(
+    withTrust(
+      program
+        .command("import <kind> <url> <tree>")
+        .description(`mirror an external archive into a tree; kinds: ${sourceKinds.join(", ")}`),
+    ),
+  )
+    .option("--key <file>", "key file of the publisher")
+    .option(
+      "--observers [n]",
+      "publish only if this many writers see the same bytes at the source (default: 2f+1)",
+      observersFlag,
+    )
+    .addOption(
+      new Option(
+        "--patience <time>",
+        "with --observers: give up after too many writers have refused for this long",
+      )
+        .argParser(secondsFlag)
+        .default(30, "30s"),
+    )
+    .option(
+      "--every <time>",
+      "keep running, and import again after each such interval (15m, 1h)",
+      secondsFlag,
+    )
+    .option("--keep", "keep files in the tree that the source no longer has")
+    .addOption(maxDeleteOption())
+    .option("--no-strict", "leave out paths that a tree cannot hold, instead of failing")
+    .addOption(allowPrivateKeysOption())
+    .option("--dry-run", "show what would change")
+    .option("--receipt <file>", "save the receipt to this file")
+    .option("--also <url...>", "URLs in private networks that the source may redirect or link to")
+    .option("--cache <dir>", "directory for fetched files (default: below the home)")
+    .option("--suite <name...>", "apt: suites")
+    .option("--component <name...>", "apt: components (default: all)")
+    .option("--arch <name...>", "apt: architectures, or source (default: all)")
+    .option("--keyring <file>", "apt: keys that must have signed the suites (needs gpgv)")
+    .option("--package <name...>", "npm: NAME or NAME@VERSION; pypi: NAME or NAME==VERSION")
+    .option("--lock <file>", "npm: all packages that a package-lock.json installs")
+    .action((...given: [kind: string, url: string, tree: string, flags: ImportFlags]) => {
+      const [kind, url, tree, flags] = given;
+      return follow(specOf(kind, url), tree, flags);
+    });
+}
+
+function observersFlag(text: string): number {
+  const count = Number(text);
+  if (!Number.isInteger(count) || count < 1 || count > limits.committeeWritersMax)
+    throw new ConfigError("USAGE", `--observers takes a number of writers, not ${text}`);
+  return count;
+}
+
+function specOf(kindText: string, address: string): SourceSpec {
+  const kind = kindOf(kindText);
+  return { kind, ...(kind === "dir" ? { url: resolve(address) } : withoutLogin(kind, address)) };
+}
+
+async function follow(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
+  checkTree(tree);
+  const { every, observers } = flags;
+  if (observers !== undefined && spec.login !== undefined)
+    throw new ConfigError(
+      "USAGE",
+      "the writers cannot see a source that asks for a password: leave out --observers",
+    );
+  if (every === undefined) return importOnce(spec, tree, flags);
+  if (every < 1 || !Number.isFinite(every))
+    throw new ConfigError("USAGE", "--every takes a time of at least a second");
+  for (;;) {
+    // The source or the network may recover: report the error and try again after the interval.
+    await importOnce(spec, tree, flags).catch((error: unknown) =>
+      note(`smalti: ${error instanceof Error ? error.message : String(error)}`),
+    );
+    for (const ms of delaysOf(every * 1000)) await sleep(ms);
+  }
+}
+
+/** Longest delay of a timer, milliseconds. A timer with a longer one fires at once. */
+const timerMsMax = 2 ** 31 - 1;
+
+/** Divides a time into delays that timers can take. All in milliseconds. */
+export function* delaysOf(ms: number): Generator<number> {
+  for (let left = ms; left > 0; left -= timerMsMax) yield Math.min(left, timerMsMax);
+}
+
+async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
+  const login = spec.login?.password ? spec.login : await savedLoginOf(spec, flags);
+  const source = await openSource({ ...spec, login, also: flags.also }, selectionOf(flags));
+  const bar = progressBar("fetching", "bytes");
+  let [files, bytes] = [0, 0];
+  const omissions = new Omissions();
+  const staging = stagingOf(spec, tree, flags);
+  const directory = await source
+    .bring(staging, {
+      onFile: () => {
+        files++;
+      },
+      onBytes: (more) => {
+        bytes += more;
+        bar.update(bytes, undefined);
+      },
+      onNote: (text) => note(`note: ${text}`),
+      onOmitted: omissions.add,
+    })
+    .finally(() => bar.stop());
+  // A directory on this machine is read where it is.
+  if (flags.output !== "json" && spec.kind !== "dir")
+    note(`${files} files fetched from ${spec.url}, ${bytesText(bytes)}`);
+  const { keep: _, ...options } = flags;
+  const from = await witnessedSource(spec, flags);
+  let isPublished = false;
+  try {
+    await publish(directory, tree, {
+      ...options,
+      delete: flags.keep !== true,
+      patienceS: flags.patience,
+      omissions,
+      ...(from === undefined ? {} : { source: from }),
+    });
+    isPublished = flags.dryRun !== true;
+  } finally {
+    if (!isPublished) await source.unpublished?.(staging);
+  }
+}
+
+/** The login from ~/.netrc. git reads that file itself, and the writers that check a source have none. */
+async function savedLoginOf(
+  { kind, url, login }: SourceSpec,
+  { observers }: ImportFlags,
+): Promise<SourceSpec["login"]> {
+  const isOwn = kind !== "git" && observers === undefined;
+  return (isOwn ? await savedLogin(url, login?.user) : undefined) ?? login;
+}
+
+/** The source that the writers must check themselves; `undefined` without `--observers`. */
+async function witnessedSource(
+  spec: SourceSpec,
+  flags: ImportFlags,
+): Promise<UpdateSource | undefined> {
+  const { observers } = flags;
+  if (observers === undefined) return undefined;
+  const { kind, url } = spec;
+  const { network } = await trustOf(flags);
+  const wanted = observers === true ? network.quorum : observers;
+  if (wanted > network.writers.length)
+    throw new ConfigError(
+      "USAGE",
+      `--observers ${wanted} is more than the ${network.writers.length} writers of this network`,
+    );
+  return { kind, url, observers: Math.max(wanted, network.quorum) };
+}
+
+function selectionOf(flags: ImportFlags): SourceOptions {
+  const { suite, component, arch, keyring, lock } = flags;
+  return {
+    suites: suite ?? [],
+    components: component ?? [],
+    architectures: arch ?? [],
+    packages: flags.package ?? [],
+    ...(keyring === undefined ? {} : { keyring: resolve(keyring) }),
+    ...(lock === undefined ? {} : { lock }),
+  };
+}
+
+/** The directory for fetched files: one for each source and tree, with or without a slash at the end of the address. */
+function stagingOf({ kind, url }: SourceSpec, tree: string, flags: ImportFlags): string {
+  const nameFor = (address: string): string =>
+    createHash("sha256").update(`${kind} ${address} ${tree}`).digest("hex").slice(0, 24);
+  const base = flags.cache ?? join(homeDirectory(flags), "import");
+  const plain = url.replace(/\/+$/, "");
+  const known = [plain, `${plain}/`].map((address) => join(base, nameFor(address)));
+  return known.find((path) => existsSync(path)) ?? join(base, nameFor(plain));
+}

@@ -1,0 +1,64 @@
+import type { Command } from "commander";
+import { splitEndpoint } from "../../app/host/config/index.ts";
+import { openLight } from "../../app/host/light/index.ts";
+import { pc } from "../lib/colours.ts";
+import {
+  type CommonOptions,
+  serversOf,
+  stateDirectory,
+  trustOf,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { note, say, sayEvent } from "../lib/output.ts";
+import { endpointFlag, maxAgeOption } from "./reading.ts";
+
+interface LightFlags extends CommonOptions {
+  readonly listen: string;
+  readonly maxAge: number;
+}
+
+/** `smalti light`: a verifying proxy on the user's machine, for tools that verify nothing. */
+export function lightCommand(program: Command): void {
+  withOutput(
+    withTrust(
+      program
+        .command("light")
+        .description(
+          "run a local proxy that fetches trees from untrusted servers and serves them verified",
+        ),
+    ),
+  )
+    .option(
+      "--listen <host:port>",
+      "address on which the proxy listens",
+      endpointFlag,
+      "127.0.0.1:8888",
+    )
+    .addOption(maxAgeOption("1h"))
+    .action(async (options: LightFlags) => {
+      const trust = await trustOf(options);
+      const light = await openLight({
+        trust,
+        servers: serversOf(options, trust),
+        listen: splitEndpoint(options.listen),
+        stateDirectory: stateDirectory(options),
+        maxAgeS: options.maxAge,
+        onLie: ({ server, code, detail }) => {
+          if (options.output === "json") sayEvent({ event: "lie", server, code, detail });
+          else note(`${pc.red("refused")} ${server}: ${detail}`);
+        },
+      });
+      const { host } = splitEndpoint(options.listen);
+      const url = `http://${host.includes(":") ? `[${host}]` : host}:${light.port}`;
+      if (options.output === "json") sayEvent({ event: "ready", url });
+      else
+        say(
+          `${pc.green("ready")}: ${url} serves verified trees; its status: ${url}/.smalti/light.json`,
+        );
+      await new Promise<void>((done) => {
+        for (const signal of ["SIGTERM", "SIGINT"] as const) process.once(signal, () => done());
+      });
+      await light.close();
+    });
+}

@@ -1,0 +1,341 @@
+import { existsSync } from "node:fs";
+import { open, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { type Command, Option } from "commander";
+import {
+  isLikeLocal,
+  type LocalLeaf,
+  listEmbargoes,
+  type MirrorClient,
+  NoHonestServerError,
+  newestReceipt,
+  type Plan,
+  type Published,
+  planPublish,
+  policyOf,
+  publishChanges,
+  publishEmbargoed,
+  refuseMassDeletion,
+  refuseSecretFiles,
+  ScanCache,
+  scanDirectory,
+  type Trust,
+  type VerifiedHead,
+} from "../../app/client/trees/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { CodedError, limits } from "../../core/base/index.ts";
+import {
+  isTreeName,
+  sealedTreeName,
+  signingRules,
+  type UpdateSource,
+  unsealedTreeName,
+} from "../../core/mirror/index.ts";
+import {
+  type CommonOptions,
+  checkTree,
+  clientOf,
+  homeDirectory,
+  keyOf,
+  serversOf,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { note } from "../lib/output.ts";
+import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
+import { progressBar } from "../lib/progress.ts";
+import { withTemporary } from "../lib/temporary.ts";
+import { futureTime } from "../lib/time-flag.ts";
+import { publisherCommands } from "../members/publisher-commands.ts";
+import { Omissions } from "./omissions.ts";
+import {
+  nothingToDo,
+  showPlan,
+  tellPublished,
+  tellSealed,
+  UploadView,
+  witnessNotes,
+} from "./publish-report.ts";
+import { withoutSignatures } from "./signatures.ts";
+import { tellWhyItWaits } from "./waiting-notes.ts";
+
+/** Verbs for publishers and administrators. */
+export function publishCommands(program: Command): void {
+  publishCommand(program);
+  publisherCommands(program);
+}
+
+export interface PublishFlags extends CommonOptions, PrivateKeysFlag {
+  readonly dryRun?: boolean;
+  readonly delete?: boolean;
+  readonly checksum?: boolean;
+  /** Whether a path that a tree cannot hold is an error instead of a warning. */
+  readonly strict?: boolean;
+  /** Largest share of a tree's files that may be deleted at once, 0 to 1. */
+  readonly maxDelete?: number;
+  readonly receipt?: string;
+  /** When the changes appear, POSIX milliseconds. */
+  readonly embargo?: number;
+}
+
+export function publishCommand(program: Command): void {
+  withOutput(
+    withTrust(
+      program
+        .command("publish <dir> <tree>")
+        .description("publish a directory as a tree; only changes are uploaded"),
+    ),
+  )
+    .option("--key <file>", "key file of the publisher")
+    .option("--dry-run", "show what would change")
+    .option("--delete", "delete files of the tree that are not in the directory")
+    .addOption(maxDeleteOption())
+    .option(
+      "--strict",
+      "fail if the directory has paths that a tree cannot hold, instead of leaving them out",
+    )
+    .addOption(allowPrivateKeysOption())
+    .option("--checksum", "read every file, even those that look unchanged since the last run")
+    .option("--receipt <file>", "save the receipt to this file")
+    .option(
+      "--embargo <time>",
+      "have it mirrored now, and let it appear at this time, such as 2027-01-05T14:00Z",
+      futureTime("--embargo", { withinMs: limits.embargoMs, within: "year" }),
+    )
+    .action(publish);
+}
+
+/** The option that limits the share of files that may be deleted at once. */
+export function maxDeleteOption(): Option {
+  return new Option("--max-delete <share>", "refuse to delete a larger share of the files at once")
+    .argParser((text: string): number => {
+      const [, number] = /^(\d+(?:\.\d+)?)%?$/.exec(text) ?? [];
+      if (number === undefined || Number(number) > 100)
+        throw new ConfigError("USAGE", `--max-delete takes a share such as 50%, not ${text}`);
+      return Number(number) / 100;
+    })
+    .default(0.5, "50%");
+}
+
+/**
+ * Returns the newest state, or `undefined` if no server shows a valid one. Rejects a stale or contradictory state:
+ * nothing is published on top of it.
+ */
+function headToChange(client: MirrorClient): Promise<VerifiedHead | undefined> {
+  const found = client.newestHead().catch((error: unknown) => {
+    if (error instanceof NoHonestServerError) return undefined;
+    throw error;
+  });
+  // The caller awaits it only after reading the directory. Until then, a rejection must count as handled.
+  found.catch(() => undefined);
+  return found;
+}
+
+/** Options of an import whose bytes the writers check at the source themselves. */
+interface Witnessing {
+  /** Paths that the import has left out already. */
+  readonly omissions?: Omissions;
+  readonly source?: UpdateSource;
+  readonly patienceS?: number;
+}
+
+/** Publishes a directory as a tree and prints the result. */
+export async function publish(
+  directory: string,
+  tree: string,
+  options: PublishFlags & Witnessing,
+): Promise<void> {
+  checkTree(tree);
+  const { trust, client } = await clientOf(options);
+  const found = headToChange(client);
+  const { local, cache, omissions } = await readLocal(directory, options);
+  const head = await found;
+  const differences =
+    cache?.differencesTo(await client.rootOf(head, tree), local) ??
+    (await client.differences(head, tree, local));
+  const plan = planPublish({
+    tree,
+    baseHeight: head?.height ?? 0,
+    differences: await withoutSignatures(differences, { tree, local, trust, options }),
+    delete: options.delete === true,
+    localFiles: local.size,
+  });
+  if (options.dryRun === true) return dryRun({ plan, omissions, local }, options);
+  if (plan.changes.length === 0) {
+    await cache?.saveRoot(local);
+    await writeEarlierReceipt({ tree, head, trust, client }, options);
+    return nothingToDo(options, { plan, omissions }, head);
+  }
+  refuseMassDeletion(plan.deleted.length, {
+    of: plan.before,
+    where: JSON.stringify(tree),
+    share: options.maxDelete ?? 0.5,
+  });
+  const { signer } = await keyOf(options, "publisher");
+  if (options.embargo !== undefined) await checkSealable(tree, trust, options);
+  await checkReceiptFile(options);
+  const upload = new UploadView();
+  const [startedAt, untilMs] = [performance.now(), options.embargo];
+  const writers = serversOf(options, trust);
+  const { allowPrivateKeys = false } = options;
+  const how = { trust, writers, signer, plan, local, allowPrivateKeys, ...upload.listeners };
+  if (untilMs !== undefined) {
+    // It loads the writers' signing code, which other updates do not need.
+    await (await import("../threshold-keys/signing-obstacles.ts")).warnIfUnsignable(how);
+    const sealed = await withTemporary("a sealed copy of the changed files", (directory) =>
+      publishEmbargoed({ ...how, untilMs, directory }),
+    ).finally(() => upload.stop());
+    await saveReceipt(sealed, options);
+    return tellSealed({ plan, omissions }, sealed, { ...options, untilMs });
+  }
+  const stopTelling = tellWhyItWaits(trust, { tree, publisher: signer.publicKey });
+  const publishing = publishChanges({ ...how, ...witnessOptions(options) });
+  const published = await warnIfInterrupted(tree, publishing).finally(() => {
+    stopTelling();
+    upload.stop();
+  });
+  await saveReceipt(published, options);
+  tellPublished({ plan, omissions }, published, {
+    writers: trust.network.writers.length,
+    seconds: (performance.now() - startedAt) / 1000,
+    isJson: options.output === "json",
+    isToSeveral: upload.isToSeveral,
+  });
+  await rememberRoot({ tree, plan, local, cache, trust, client }, published);
+}
+
+/** Shows what publishing would do, which includes refusing a secret. */
+async function dryRun(
+  { plan, omissions, local }: Pick<LocalRead, "local" | "omissions"> & { readonly plan: Plan },
+  options: PublishFlags,
+): Promise<void> {
+  await refuseSecretFiles(plan.changes, local, options);
+  showPlan({ plan, omissions }, options);
+}
+
+/** While an update is on its way, a signal ends the command with a warning: nobody can take the update back. */
+function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> {
+  const signals = ["SIGINT", "SIGTERM"] as const;
+  const stop = (): void => {
+    for (const signal of signals) process.off(signal, warn);
+  };
+  const warn = (signal: NodeJS.Signals): void => {
+    stop();
+    note(
+      `\nsmalti: interrupted, but the update may still be published: see smalti log ${tree}, or run this again`,
+    );
+    process.kill(process.pid, signal);
+  };
+  for (const signal of signals) process.on(signal, warn);
+  return publishing.finally(stop);
+}
+
+/**
+ * Remembers the root of the tree, which saves the next run some time. It does not if no server answers, or if the writers
+ * sign files of the tree: it then has other files than the directory.
+ */
+async function rememberRoot(
+  of: Pick<LocalRead, "local" | "cache"> & {
+    readonly tree: string;
+    readonly plan: Plan;
+    readonly trust: Trust;
+    readonly client: MirrorClient;
+  },
+  { verified: { state }, writer }: Published,
+): Promise<void> {
+  const { tree, plan, local, cache, trust, client } = of;
+  if (cache === undefined || state === undefined || !isLikeLocal(plan, state.height)) return;
+  const servers = [...new Set([writer, ...client.standings.map(({ url }) => url)])];
+  const [root, policy] = await Promise.all([
+    client.rootOf(state, tree).catch(() => undefined),
+    policyOf(state, trust, servers).catch(() => undefined),
+  ]);
+  if (root === undefined || policy === undefined) return;
+  if (signingRules(policy).every(({ rule }) => rule.tree !== tree))
+    await cache.saveRoot(local, root);
+}
+
+/** Two releases of one tree nearly always change the same files: the later one would be refused when its time comes. */
+async function checkSealable(tree: string, trust: Trust, options: PublishFlags): Promise<void> {
+  if (!isTreeName(sealedTreeName(tree, "00000000")))
+    throw new ConfigError("USAGE", "with --embargo, a tree's name has at most 55 letters");
+  const waiting = await listEmbargoes(trust, serversOf(options, trust));
+  const first = waiting.find((one) => unsealedTreeName(one.tree) === tree && one.phase !== "void");
+  if (first === undefined) return;
+  throw new CodedError(
+    "CONFLICT",
+    `a release for ${tree} waits for its time already; lift or withdraw it first: smalti embargo withdraw ${first.id.slice(0, 16)}`,
+  );
+}
+
+async function saveReceipt({ receipt }: Published, { receipt: file }: PublishFlags): Promise<void> {
+  if (file !== undefined) await writeFile(file, `${JSON.stringify(receipt, null, 2)}\n`);
+}
+
+/** Throws a system error if the receipt could not be saved after the update is published. */
+async function checkReceiptFile({ receipt }: PublishFlags): Promise<void> {
+  if (receipt !== undefined) await (await open(receipt, "a")).close();
+}
+
+/** Saves the receipt of the update that brought what the tree has now, since nothing is published this time. */
+async function writeEarlierReceipt(
+  of: {
+    readonly tree: string;
+    readonly head: VerifiedHead | undefined;
+    readonly trust: Trust;
+    readonly client: MirrorClient;
+  },
+  options: PublishFlags,
+): Promise<void> {
+  const { tree, head, trust, client } = of;
+  const { receipt: file } = options;
+  if (file === undefined || (await client.rootOf(head, tree)) === undefined) return;
+  const { receipt, verified } = await newestReceipt(trust, serversOf(options, trust), tree);
+  if ((await client.rootOf(verified.state, tree)) !== (await client.rootOf(head, tree)))
+    throw new CodedError(
+      "WRONG_PROOF",
+      `the servers gave no receipt for what ${tree} has now; ask others: --from`,
+    );
+  await writeFile(file, `${JSON.stringify(receipt, null, 2)}\n`);
+}
+
+interface LocalRead {
+  readonly local: ReadonlyMap<string, LocalLeaf>;
+  readonly cache: ScanCache | undefined;
+  readonly omissions: Omissions;
+}
+
+async function readLocal(
+  directory: string,
+  options: PublishFlags & Witnessing,
+): Promise<LocalRead> {
+  const bar = progressBar("reading", "files");
+  const cache = await cacheOf(directory, options);
+  const { omissions = new Omissions() } = options;
+  const local = await scanDirectory(directory, {
+    onFile: (done, total) => bar.update(done, total),
+    onOmitted: omissions.add,
+    onEmptyDirectory: omissions.addEmpty,
+    ...(cache === undefined ? {} : { cache }),
+  }).finally(() => bar.stop());
+  await cache?.save();
+  omissions.tell(directory, options.strict === true);
+  return { local, cache, omissions };
+}
+
+function witnessOptions({
+  source,
+  patienceS = 30,
+}: Witnessing): Pick<
+  Parameters<typeof publishChanges>[0],
+  "source" | "onWitnessed" | "witnessPatienceMs"
+> {
+  if (source === undefined) return {};
+  return { source, onWitnessed: witnessNotes(), witnessPatienceMs: patienceS * 1000 };
+}
+
+/** Opens the cache of earlier scans of the directory. `undefined` with `--checksum`, or without such a directory. */
+async function cacheOf(directory: string, options: PublishFlags): Promise<ScanCache | undefined> {
+  if (options.checksum === true || !existsSync(directory)) return undefined;
+  return ScanCache.open(join(homeDirectory(options), "cache"), directory);
+}

@@ -1,0 +1,161 @@
+import type {
+  Embargoed,
+  Plan,
+  Published,
+  PublishProgress,
+  VerifiedHead,
+  Witnessed,
+} from "../../app/client/trees/index.ts";
+import { pc } from "../lib/colours.ts";
+import type { CommonOptions } from "../lib/context.ts";
+import { bytesText, note, say, sayJson } from "../lib/output.ts";
+import { progressBar } from "../lib/progress.ts";
+import type { Omissions } from "./omissions.ts";
+
+/** Shows the upload of an update, which may go to one writer after another. */
+export class UploadView {
+  #bar = progressBar("upload", "bytes");
+  isToSeveral = false;
+
+  readonly listeners = {
+    onProgress: ({ doneBytes, totalBytes }: PublishProgress): void =>
+      this.#bar.update(doneBytes, totalBytes),
+    onLate: (writer: string): void => {
+      this.isToSeveral = true;
+      this.stop();
+      note(`${writer} has the update, but the receipt is late; sending it to another writer too`);
+      this.#bar = progressBar("upload", "bytes");
+    },
+  };
+
+  stop(): void {
+    this.#bar.stop();
+  }
+}
+
+/** Prints what each writer saw at the source, once for each state: a liar could change the detail at every poll. */
+export function witnessNotes(
+  print: (line: string) => void = note,
+): (rows: readonly Witnessed[]) => void {
+  const told = new Set<string>();
+  return (rows) => {
+    for (const { writer, state, detail } of rows) {
+      const isVerdict = state === "seen" || state === "refused" || state === "not-asked";
+      const verdict = `${writer}: ${state}`;
+      if (isVerdict && !told.has(verdict)) print(detail === "" ? verdict : `${verdict}: ${detail}`);
+      told.add(verdict);
+    }
+  };
+}
+
+/** A plan, published or not, and what was left out of it. */
+interface Told {
+  readonly plan: Plan;
+  readonly omissions: Omissions;
+}
+
+export function tellPublished(
+  { plan, omissions }: Told,
+  { receipt, verified, writer, uploadedBytes }: Published,
+  how: {
+    readonly writers: number;
+    readonly seconds: number;
+    readonly isJson: boolean;
+    readonly isToSeveral: boolean;
+  },
+): void {
+  const { tree } = plan;
+  const counts = {
+    added: plan.added.length,
+    changed: plan.changed.length,
+    deleted: plan.deleted.length,
+  };
+  const { height, id, signers, source } = verified;
+  if (how.isJson)
+    return sayJson({
+      tree,
+      height,
+      id,
+      ...counts,
+      ...omissions.json,
+      uploadedBytes,
+      writer,
+      source,
+      signers,
+      receipt,
+    });
+  say(
+    `${pc.green("published")} ${tree} at height ${pc.bold(String(height))}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${how.isToSeveral ? "several writers" : writer} in ${how.seconds.toFixed(2)} s`,
+  );
+  if (source !== "") say(`a quorum of writers saw the same bytes at the source: ${source}`);
+  say(`receipt verified: ${signers.length} of ${how.writers} writers cosigned it`);
+}
+
+export function tellSealed(
+  { plan, omissions }: Told,
+  { receipt, verified, writer, uploadedBytes, release, sealedTree }: Embargoed,
+  { output, untilMs }: CommonOptions & { readonly untilMs: number },
+): void {
+  const until = new Date(untilMs).toISOString();
+  const { tree } = plan;
+  const { id, height, signers } = verified;
+  if (output === "json") {
+    const sealed = { tree, until, id, release, sealedTree, height };
+    return sayJson({ ...sealed, ...omissions.json, uploadedBytes, writer, signers, receipt });
+  }
+  say(
+    `${pc.green("sealed")} for ${tree} until ${pc.bold(until)}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${writer}`,
+  );
+  say(
+    `all mirrors get it now, and it appears by itself; to change your mind: smalti embargo lift ${id.slice(0, 16)}, or withdraw`,
+  );
+  say(`what became of it, afterwards: smalti why ${release.slice(0, 16)}`);
+}
+
+function countsText({ added, changed, deleted, kept }: Plan): string {
+  const keptText =
+    kept > 0 ? `, ${kept} kept that are only in the tree (--delete removes them)` : "";
+  return `${added.length} added, ${changed.length} changed, ${deleted.length} deleted${keptText}`;
+}
+
+export function nothingToDo(
+  options: CommonOptions,
+  { plan, omissions }: Told,
+  head: VerifiedHead | undefined,
+): void {
+  if (options.output === "json")
+    return sayJson({
+      tree: plan.tree,
+      height: head?.height ?? 0,
+      added: 0,
+      changed: 0,
+      deleted: 0,
+      ...omissions.json,
+      uploadedBytes: 0,
+    });
+  const height = head?.height ?? 0;
+  say(
+    // Nothing to add, and every path of the tree is missing here.
+    plan.kept === plan.before
+      ? `nothing to publish: there are no files${height > 0 ? `; to delete those in ${plan.tree}: --delete` : ""}`
+      : `nothing to publish: ${plan.tree} has this already at height ${height}`,
+  );
+}
+
+export function showPlan({ plan, omissions }: Told, options: CommonOptions): void {
+  const { added, changed, deleted } = plan;
+  if (options.output === "json")
+    return sayJson({
+      tree: plan.tree,
+      baseHeight: plan.baseHeight,
+      added,
+      changed,
+      deleted,
+      kept: plan.kept,
+      ...omissions.json,
+    });
+  for (const path of added) say(pc.green(`A ${path}`));
+  for (const path of changed) say(pc.yellow(`M ${path}`));
+  for (const path of deleted) say(pc.red(`D ${path}`));
+  say(`would publish to ${plan.tree} on top of height ${plan.baseHeight}: ${countsText(plan)}`);
+}

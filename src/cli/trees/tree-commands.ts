@@ -1,0 +1,319 @@
+import { createReadStream, existsSync, statSync } from "node:fs";
+import { mkdtemp, rm, rmdir } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { basename, dirname, extname, join, resolve } from "node:path";
+import { pipeline } from "node:stream/promises";
+import type { Command } from "commander";
+import {
+  AbsentError,
+  askAny,
+  directoriesAbove,
+  exportTree,
+  isUnfinished,
+  type MirrorClient,
+  refuseMassDeletion,
+  walkLocal,
+} from "../../app/client/trees/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { askJson } from "../../app/shared/http/index.ts";
+import { limits } from "../../core/base/index.ts";
+import type { Leaf } from "../../core/mirror/index.ts";
+import { pc } from "../lib/colours.ts";
+import {
+  type CommonOptions,
+  clientOf,
+  serversOf,
+  trustOf,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { bytesText, note, say, sayJson, sayTable } from "../lib/output.ts";
+import { progressBar } from "../lib/progress.ts";
+import { logCommands } from "../messages/log-commands.ts";
+import { maxDeleteOption } from "./publish-commands.ts";
+import {
+  changeOf,
+  headFor,
+  heightFlag,
+  type ReadOptions,
+  splitTarget,
+  withReadOptions,
+} from "./reading.ts";
+import { verifyCommand } from "./verify-commands.ts";
+
+/** Verbs for reading trees. */
+export function treeCommands(program: Command): void {
+  fileCommands(program);
+  logCommand(program);
+  diffCommand(program);
+  verifyCommand(program);
+  logCommands(program);
+}
+
+/** The verbs among them that list and fetch files. */
+export function fileCommands(program: Command): void {
+  lsCommand(program);
+  catCommand(program);
+  getCommand(program);
+}
+
+function lsCommand(program: Command): void {
+  withReadOptions(
+    program
+      .command("ls [target]")
+      .description("list a tree or a directory in it; without a target, all trees"),
+  ).action(async (target: string | undefined, options: ReadOptions) => {
+    const { client } = await clientOf(options);
+    const head = await headFor(client, options);
+    const { tree, path } = splitTarget(target ?? "");
+    const entry = tree === "" ? undefined : await client.entry(head, tree, path);
+    const isFile = entry !== undefined && entry.kind !== "directory";
+    const entries = isFile
+      ? [{ name: target ?? "", entry }]
+      : await client.list(entry?.kind === "directory" ? entry.root : head.trees);
+    if (options.output === "json")
+      return sayJson({
+        height: head.height,
+        entries: entries.map(({ name, entry: e }) => ({ name, ...e })),
+      });
+    sayTable(
+      ["type", "size", "sha256", "name"],
+      entries.map(({ name, entry: e }) => {
+        if (e.kind === "directory") return ["dir", "", "", `${name}/`];
+        if (e.kind === "link") return ["link", "", "", `${name} -> ${e.target}`];
+        return [e.executable ? "exec" : "file", bytesText(e.size), e.digest.slice(0, 16), name];
+      }),
+    );
+  });
+}
+
+function catCommand(program: Command): void {
+  withReadOptions(
+    program.command("cat <target>").description("print a file, after verifying all of it"),
+  ).action(async (target: string, options: ReadOptions) => {
+    const { client } = await clientOf(options);
+    const head = await headFor(client, options);
+    const { tree, path } = splitTarget(target);
+    const entry = await client.entry(head, tree, path);
+    if (entry.kind !== "file") throw new AbsentError(`${target} is a ${entry.kind}, not a file`);
+    if (entry.size > limits.packedBlobBytesMax) return catLarge(client, entry);
+    const url = `/@${head.height}/${tree}/${path.split("/").map(encodeURIComponent).join("/")}`;
+    process.stdout.write(await client.small(entry.digest, url));
+  });
+}
+
+/** Verifies a large file as a whole in a temporary directory before printing the first byte. */
+async function catLarge(
+  client: MirrorClient,
+  file: Extract<Leaf, { kind: "file" }>,
+): Promise<void> {
+  const directory = await mkdtemp(join(tmpdir(), "smalti-cat-"));
+  try {
+    await exportTree(client, new Map([["content", file]]), { directory });
+    await pipeline(createReadStream(join(directory, "content")), process.stdout, { end: false });
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+function getCommand(program: Command): void {
+  withReadOptions(
+    program
+      .command("get <target> [to]")
+      .description("download a tree, a directory or a file, and verify every byte"),
+  )
+    .option("--delete", "delete local files that are not in the tree")
+    .addOption(maxDeleteOption())
+    .action(get);
+}
+
+interface GetOptions extends ReadOptions {
+  readonly delete?: boolean;
+  readonly maxDelete: number;
+}
+
+async function get(
+  target: string,
+  directory: string | undefined,
+  options: GetOptions,
+): Promise<void> {
+  const { client } = await clientOf(options);
+  const head = await headFor(client, options);
+  const { tree, path } = splitTarget(target.replace(/\/+$/, ""));
+  const entry = await client.entry(head, tree, path);
+  const isDirectory = entry.kind === "directory";
+  const name = path.split("/").at(-1) ?? path;
+  const at = isDirectory
+    ? { into: resolve(directory ?? (name || tree)), name }
+    : placeOf(name, directory);
+  const { into } = at;
+  checkPlace(into, target);
+  const leaves = isDirectory ? await client.leavesBelow(entry.root) : new Map([[at.name, entry]]);
+  const others = isDirectory ? await othersIn(into, leaves) : [];
+  if (options.delete === true) await deleteOthers(into, others, options);
+  const sizes = [...leaves.values()].map((leaf) => (leaf.kind === "file" ? leaf.size : 0));
+  const totalBytes = sizes.reduce((sum, size) => sum + size, 0);
+  const bar = progressBar("fetch", "bytes");
+  const result = await exportTree(client, leaves, {
+    directory: into,
+    onBytes: (doneBytes) => bar.update(doneBytes, totalBytes),
+  }).finally(() => bar.stop());
+  const left = options.delete === true ? { deleted: others } : { kept: others };
+  if (options.output === "json")
+    return sayJson({
+      height: head.height,
+      directory: into,
+      ...result,
+      ...left,
+      refused: client.lies,
+    });
+  say(
+    `${pc.green("verified")} ${result.files} files of ${target} at height ${head.height} in ${isDirectory ? into : join(into, at.name)} (${result.unchanged} were up to date, ${bytesText(result.bytes)} fetched)`,
+  );
+  if (others.length === 0) return;
+  say(
+    options.delete === true
+      ? `deleted ${others.length} files that are not in the tree`
+      : `kept ${others.length} files that are not in the tree (--delete removes them)`,
+  );
+}
+
+function checkPlace(into: string, target: string): void {
+  if (statSync(into, { throwIfNoEntry: false })?.isDirectory() === false)
+    throw new ConfigError("USAGE", `${into} is no directory; name another place for ${target}`);
+}
+
+/**
+ * Returns the directory and the name for a single file. `to` is a new name for it if it is a file already, or has the name
+ * or the ending of the file. Otherwise it is a directory.
+ */
+function placeOf(name: string, to = "."): { readonly into: string; readonly name: string } {
+  const found = statSync(to, { throwIfNoEntry: false });
+  const isAlike = basename(to) === name || (extname(name) !== "" && extname(to) === extname(name));
+  const isName = found === undefined ? isAlike && !to.endsWith("/") : !found.isDirectory();
+  const isDirectory = !isName;
+  const at = resolve(to);
+  return isDirectory ? { into: at, name } : { into: dirname(at), name: basename(at) };
+}
+
+/** Returns the files in a directory that are not in the tree, without those of unfinished downloads. */
+async function othersIn(directory: string, leaves: ReadonlyMap<string, Leaf>): Promise<string[]> {
+  if (!existsSync(directory)) return [];
+  const { paths, unreadable } = await walkLocal(directory);
+  for (const path of unreadable)
+    note(`ignored, since its name is not UTF-8: ${JSON.stringify(path)}`);
+  return paths.filter((path) => !leaves.has(path) && !isUnfinished(path)).sort();
+}
+
+/** Deletes files that are not in the tree. Call it before fetching: they may be in the way of the tree's paths. */
+async function deleteOthers(
+  directory: string,
+  others: readonly string[],
+  options: GetOptions,
+): Promise<void> {
+  if (others.length === 0) return;
+  const { paths } = await walkLocal(directory);
+  const of = { of: paths.length, where: directory, share: options.maxDelete };
+  refuseMassDeletion(others.length, of);
+  for (const path of others) await rm(join(directory, path));
+  // Removes the directories that are empty now, innermost first.
+  const above = new Set(others.flatMap(directoriesAbove));
+  for (const path of [...above].sort().reverse())
+    await rmdir(join(directory, path)).catch(() => undefined);
+}
+
+interface HeightRow {
+  readonly height: number;
+  readonly tsMs: number;
+  readonly tree: string;
+  readonly update: string;
+}
+
+function logCommand(program: Command): void {
+  const log = withOutput(
+    withTrust(
+      program
+        .command("log [tree]")
+        .summary("append and read ordered messages; without either, list what was published when")
+        .description("list what was published when, newest first"),
+    ),
+  )
+    .option("-n, --number <n>", "how many heights to list", heightFlag, 20)
+    .action(async (typed: string | undefined, options: CommonOptions & { number: number }) => {
+      const tree = typed?.replace(/^\/+|\/+$/g, "") || undefined;
+      const trust = await trustOf(options);
+      const query = `limit=${options.number}${tree === undefined ? "" : `&tree=${encodeURIComponent(tree)}`}`;
+      const { server, answer: heights } = await askAny(serversOf(options, trust), (one, signal) =>
+        heightsOf(`${one}/.smalti/v1/heights?${query}`, options.number, signal),
+      );
+      if (options.output === "json") return sayJson({ server, heights });
+      if (heights.length === 0 && tree !== undefined)
+        throw new AbsentError(
+          `nothing was ever published in a tree ${tree}; for messages, see: smalti log append, smalti log tail`,
+        );
+      sayTable(
+        ["height", "when", "tree", "update"],
+        heights.map((row) => [
+          String(row.height),
+          new Date(row.tsMs).toISOString(),
+          row.tree || "(policy)",
+          row.update.slice(0, 16),
+        ]),
+      );
+    });
+  return void log;
+}
+
+/** Most requests for one listing: a host says where to continue, and a lying one could do so for ever. */
+const heightAnswersMax = 1000;
+
+/** Lists heights with several requests: a host scans ten thousand heights for each, and says where to continue. */
+async function heightsOf(url: string, count: number, signal: AbortSignal): Promise<HeightRow[]> {
+  const heights: HeightRow[] = [];
+  let below: number | undefined;
+  for (let answers = 0; answers < heightAnswersMax && heights.length < count; answers++) {
+    const more = below === undefined ? "" : `&below=${below}`;
+    const answer = await askJson<{ heights: HeightRow[]; next?: number }>(`${url}${more}`, {
+      signal,
+    });
+    heights.push(...answer.heights);
+    const isLower = below === undefined || (answer.next ?? 0) < below;
+    below = isLower ? answer.next : undefined;
+    if (below === undefined) break;
+  }
+  return heights.slice(0, count);
+}
+
+function diffCommand(program: Command): void {
+  withOutput(
+    withTrust(
+      program
+        .command("diff <tree> <a> [b]")
+        .description(
+          "list what changed in a tree between two heights; without b, up to the newest",
+        ),
+    ),
+  ).action(diff);
+}
+
+// biome-ignore lint/complexity/useMaxParams: three arguments of the command line and its options
+async function diff(
+  tree: string,
+  a: string,
+  b: string | undefined,
+  options: CommonOptions,
+): Promise<void> {
+  const { client } = await clientOf(options);
+  const after = b === undefined ? await client.newestHead() : await client.head(heightFlag(b));
+  const before = await client.head(heightFlag(a));
+  const roots = [await client.rootOf(before, tree), await client.rootOf(after, tree)];
+  if (roots.every((root) => root === undefined))
+    throw new AbsentError(`there is no tree ${tree} at height ${before.height} or ${after.height}`);
+  const [old, now] = [await client.leaves(before, tree), await client.leaves(after, tree)];
+  const changes = [...new Set([...old.keys(), ...now.keys()])]
+    .sort()
+    .flatMap((path) => changeOf(path, old.get(path), now.get(path)));
+  if (options.output === "json")
+    return sayJson({ tree, from: before.height, to: after.height, changes });
+  for (const { kind, path } of changes) say(`${kind} ${path}`);
+}

@@ -1,0 +1,283 @@
+import {
+  type Author,
+  assert,
+  type Digest,
+  type Fault,
+  fail,
+  Height,
+  ok,
+  type PublicKey,
+  type Result,
+} from "../../base/index.ts";
+import type { CommitteeChange, Membership } from "../../committee/index.ts";
+import type { MirrorConfig, OrderedMessage } from "../execution.ts";
+import { stateKeys } from "../keys.ts";
+import type { OutcomeCode } from "../leaves.ts";
+import type { Ledger } from "../ledger.ts";
+import { encodeOutcome } from "../records.ts";
+import type { MirrorState } from "../state.ts";
+import { encodeSnapshotRecord } from "../state-snapshot.ts";
+import { JointKeys } from "../threshold/dkg.ts";
+import { changePolicy, withGrant } from "../update/policy.ts";
+import { messageKinds, readPolicy, type SignedPolicy } from "../update/update.ts";
+import { pardon } from "./convictions.ts";
+import { endOf, isDue } from "./ending.ts";
+import {
+  agreeing,
+  decide,
+  type EpochView,
+  keysOf,
+  onErased,
+  onFreshKeys,
+  onReady,
+  onTransferred,
+  readChange,
+  type SignedChange,
+} from "./membership.ts";
+
+type Message = Pick<OrderedMessage, "author" | "bytes">;
+
+function viewOf(
+  { tsMs, protocol, convicted }: Pick<MirrorState, "tsMs" | "protocol" | "convicted">,
+  { group, verifier, configuration, algorithms, startMs }: MirrorConfig,
+): EpochView & { readonly tsMs: number } {
+  const keys = keysOf(convicted, configuration);
+  return { group, verifier, configuration, algorithms, startMs, tsMs, protocol, convicted: keys };
+}
+
+/** Whether a message ordered at this time would end the epoch. In a quiet network a writer has to order one. */
+export function endsAt(
+  state: Pick<MirrorState, "membership" | "protocol" | "convicted">,
+  { config, tsMs }: { readonly config: MirrorConfig; readonly tsMs: number },
+): boolean {
+  const { membership } = state;
+  return membership.next === undefined && isDue(membership, viewOf({ ...state, tsMs }, config));
+}
+
+/** Executes what administrators decide and what writers say for the next epoch, on the ledger of one batch. */
+export class Administration {
+  readonly #ledger: Ledger;
+  readonly #config: MirrorConfig;
+
+  constructor(ledger: Ledger, config: MirrorConfig) {
+    this.#ledger = ledger;
+    this.#config = config;
+  }
+
+  get #view(): ReturnType<typeof viewOf> {
+    return viewOf(this.#ledger.state, this.#config);
+  }
+
+  #isKnown(id: Digest): boolean {
+    return this.#ledger.get(stateKeys.update(id)) !== undefined;
+  }
+
+  onPolicy({ bytes, author }: Message): void {
+    const { group, verifier, configuration } = this.#config;
+    const read = readPolicy(bytes, group, verifier);
+    if (!read.ok) return this.#ledger.ignore(read.error.code, author);
+    if (this.#isKnown(read.value.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
+    // Where several must sign, no one grants anything alone: that takes a signed change.
+    if (configuration.threshold > 1) return this.#ledger.ignore("TOO_FEW_SIGNATURES", author);
+    const changed = changePolicy(this.#ledger.state.policy, read.value.record);
+    if (changed.ok) {
+      assert(changed.value.version > this.#ledger.state.policy.version, "a grant is a new version");
+      this.#ledger.state = { ...this.#ledger.state, policy: changed.value };
+      const { publisher, trees } = read.value.record;
+      if (trees.length === 0) this.#forget([publisher]);
+      return this.#finishPolicy(read.value, "published");
+    }
+    const { code } = changed.error;
+    if (code === "NOT_ADMINISTRATOR") return this.#ledger.ignore(code, author);
+    this.#finishPolicy(read.value, code === "STALE_POLICY" ? "stale-policy" : "malformed");
+  }
+
+  #finishPolicy({ id, wire }: SignedPolicy, outcome: OutcomeCode): void {
+    const height = this.#heightOf(outcome === "published");
+    const leaf = this.#ledger.append({ kind: "policy", id, outcome, height });
+    this.#record({ id, wire }, { outcome, height, leaf, conflicts: [] });
+  }
+
+  /** The height that a change makes; 0 if it makes none. */
+  #heightOf(rises: boolean): Height {
+    return rises ? Height(this.#ledger.state.height + 1) : Height(0);
+  }
+
+  #record(
+    { id, wire }: { readonly id: Digest; readonly wire: Uint8Array },
+    result: Omit<Parameters<typeof encodeOutcome>[0], "wire">,
+  ): void {
+    assert(!this.#ledger.writes.has(stateKeys.update(id)), "a decision is recorded once");
+    this.#ledger.writes.set(stateKeys.update(id), encodeOutcome({ ...result, wire }));
+    const { outcome, height } = result;
+    assert(height < 1 || outcome === "published", "what is refused makes no height");
+    if (height > 0) this.#ledger.rise({ by: id, tree: "", changes: undefined, changesBytes: 0 });
+    assert(height < 1 || this.#ledger.state.height === height, "the new height is recorded");
+    this.#ledger.events.push({ type: "finished", id, outcome, height });
+  }
+
+  /** Executes a message about the next epoch. */
+  onMembership(message: OrderedMessage): void {
+    const { membership } = this.#ledger.state;
+    assert(membership.next === undefined, "an epoch that has ended takes no messages");
+    if (message.kind === messageKinds.change) return this.#onChange(message);
+    const after = this.#membershipAfter(membership, message);
+    if (!after.ok) return this.#ledger.ignore(after.error.code, message.author);
+    this.#setMembership(after.value);
+    if (message.kind === messageKinds.transferred) this.#nameSnapshot(after.value, message.author);
+  }
+
+  /** Records the snapshot with which the epoch began, once a quorum agrees on it. New hosts start from it. */
+  #nameSnapshot(membership: Membership, author: Author): void {
+    const { heldQuorum, configuration } = this.#config;
+    const ref = membership.transferred.get(author);
+    if (ref === undefined || agreeing(membership, author) !== heldQuorum) return;
+    const { epoch } = configuration;
+    assert(epoch > 0, "the first epoch has no snapshot to begin with");
+    assert(!this.#ledger.writes.has(stateKeys.snapshot(epoch)), "a quorum names one snapshot");
+    const leaf = this.#ledger.append({ kind: "snapshot", epoch, ...ref });
+    this.#ledger.writes.set(stateKeys.snapshot(epoch), encodeSnapshotRecord({ ...ref, leaf }));
+    this.#ledger.events.push({ type: "snapshot-named", epoch, ref });
+  }
+
+  #membershipAfter(
+    membership: Membership,
+    { kind, bytes: wire, author }: OrderedMessage,
+  ): Result<Membership> {
+    switch (kind) {
+      case messageKinds.freshKeys:
+        return onFreshKeys(membership, { wire, author }, this.#view);
+      case messageKinds.ready:
+        return onReady(membership, wire, this.#view);
+      case messageKinds.erased:
+        return onErased(membership, { wire, author }, this.#view);
+      case messageKinds.transferred:
+        return onTransferred(membership, { wire, author }, this.#view);
+      case messageKinds.timeUp:
+        return membership.endingMs === undefined && !isDue(membership, this.#view)
+          ? fail("NOT_ENDING", "the epoch is not due to end")
+          : ok(membership);
+      default:
+        return fail("UNKNOWN_MESSAGE", `kind ${kind}`);
+    }
+  }
+
+  #setMembership(membership: Membership): void {
+    this.#ledger.state = { ...this.#ledger.state, membership };
+    this.#ledger.events.push({ type: "membership" });
+  }
+
+  /** Ends the epoch with this batch, if it is due and the next one is ready. Called after all messages of the batch. */
+  endIfDue(): void {
+    const { membership: before, tsMs } = this.#ledger.state;
+    assert(before.next === undefined, "an epoch ends once");
+    if (isDue(before, this.#view)) this.#setMembership({ ...before, endingMs: tsMs });
+    const { membership } = this.#ledger.state;
+    const next = endOf(membership, this.#view);
+    if (next === undefined) return;
+    if (next === "cancelled")
+      return this.#setMembership({ ...membership, endingMs: undefined, keys: new Map() });
+    assert(membership.endingMs !== undefined, "only an ending epoch ends");
+    this.#ledger.state = { ...this.#ledger.state, membership: { ...membership, next } };
+  }
+
+  #onChange({ bytes, author }: Message): void {
+    const read = readChange(bytes, this.#config.group);
+    if (!read.ok) return this.#ledger.ignore(read.error.code, author);
+    const signed = read.value;
+    if (this.#isKnown(signed.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
+    const { state } = this.#ledger;
+    const decided = decide(state.membership, signed, this.#view);
+    // Too few signed it. Only enough administrators together add to the log.
+    if (!decided.ok) return this.#ledger.ignore(decided.error.code, author);
+    const { kind, membership } = decided.value;
+    assert(membership.proposals.has(signed.id) === (kind === "waits"), "only proposals wait");
+    if (kind === "waits") return this.#setMembership(membership);
+    if (kind === "refused") return this.#refuse(signed, decided.value, author);
+    const result =
+      kind === "done" ? this.#doAtOnce(signed.id, decided.value.change) : ok({ rises: false });
+    if (!result.ok) return this.#refuse(signed, { membership, fault: result.error }, author);
+    this.#setMembership(membership);
+    this.#finish(signed, "published", result.value);
+    if (signed.record.change.kind === "withdraw") this.#withdraw(signed.record.change.id);
+  }
+
+  /** Applies a change that needs no new epoch. Faults: BAD_GRANT, BAD_CHANGE, NOTHING_TO_PARDON. */
+  #doAtOnce(id: Digest, change: CommitteeChange): Result<{ readonly rises: boolean }> {
+    if (change.kind === "joint-key") {
+      const begun = new JointKeys(this.#ledger, this.#config).begin(id, change);
+      return begun.ok ? ok({ rises: false }) : begun;
+    }
+    if (change.kind === "grant") return this.#grant(change);
+    if (change.kind !== "pardon") return ok({ rises: false });
+    const { court } = this.#config;
+    const context = {
+      state: this.#ledger.state,
+      get: (key: string) => this.#ledger.get(key),
+      court,
+    };
+    const about = pardon(change, this.#config, context);
+    if (about.kind === "ignored")
+      return fail(about.code, "that proof is not the last one, or is pardoned");
+    this.#ledger.take(about);
+    return ok({ rises: false });
+  }
+
+  #grant(change: Extract<CommitteeChange, { kind: "grant" }>): Result<{ readonly rises: boolean }> {
+    const jointKeys = [...this.#ledger.state.jointKeys.values()];
+    const isJoint = (key: PublicKey): boolean =>
+      jointKeys.some(({ publicKey }) => publicKey === key);
+    const policy = withGrant(this.#ledger.state.policy, change, isJoint);
+    if (!policy.ok) return policy;
+    assert(policy.value.version > this.#ledger.state.policy.version, "a grant is a new version");
+    this.#ledger.state = { ...this.#ledger.state, policy: policy.value };
+    if (change.trees.length === 0) this.#forget(change.publishers);
+    return ok({ rises: true });
+  }
+
+  /** Forgets joint keys whose rights were revoked. */
+  #forget(keys: readonly PublicKey[]): void {
+    const joint = new JointKeys(this.#ledger, this.#config);
+    for (const key of keys) joint.forget(key);
+  }
+
+  /** Records a withdrawn change as refused, so that it cannot be submitted again: its signatures are void. */
+  #withdraw(id: Digest): void {
+    assert(!this.#ledger.state.membership.proposals.has(id), "a withdrawn change waits no more");
+    if (this.#isKnown(id)) return;
+    const leaf = this.#ledger.append({ kind: "change", id, outcome: "refused", height: Height(0) });
+    const result = {
+      outcome: "refused",
+      height: Height(0),
+      leaf,
+      conflicts: ["withdrawn"],
+    } as const;
+    this.#ledger.writes.set(
+      stateKeys.update(id),
+      encodeOutcome({ ...result, wire: new Uint8Array(0) }),
+    );
+  }
+
+  /** Refuses a change, and records the code of its fault: texts may differ between versions, replicated state may not. */
+  #refuse(
+    signed: SignedChange,
+    { membership, fault }: { readonly membership: Membership; readonly fault: Fault },
+    author: Message["author"],
+  ): void {
+    this.#setMembership(membership);
+    this.#ledger.ignore(fault.code, author);
+    this.#finish(signed, "refused", { why: fault.code });
+  }
+
+  #finish(
+    signed: SignedChange,
+    outcome: OutcomeCode,
+    { rises = false, why }: { readonly rises?: boolean; readonly why?: string } = {},
+  ): void {
+    const { id } = signed;
+    assert((outcome === "published") === (why === undefined), "a refusal alone has a reason");
+    const height = this.#heightOf(rises);
+    const leaf = this.#ledger.append({ kind: "change", id, outcome, height });
+    this.#record(signed, { outcome, height, leaf, conflicts: why === undefined ? [] : [why] });
+  }
+}

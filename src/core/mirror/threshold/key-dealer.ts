@@ -1,0 +1,222 @@
+import { type Digest, hasRule, type PublicKey } from "../../base/index.ts";
+import { configurationDigest } from "../../committee/index.ts";
+import { type Signer, sha256Text } from "../../crypto/index.ts";
+import {
+  blame,
+  deriveShareKey,
+  type HolderKey,
+  joinShares,
+  openNumber,
+  randomNumber,
+} from "../../secret/index.ts";
+import type { MirrorState } from "../state.ts";
+import { quorumSufficesAtMs } from "./dkg-v1.ts";
+import { finishesAtMs } from "./dkg-v2.ts";
+import { dealingsNeeded } from "./key-records.ts";
+import {
+  excludedIn,
+  type KeyView,
+  recipientsOf,
+  type Session,
+  type Sharings,
+  sessionsOf,
+  sharingId,
+} from "./key-sessions.ts";
+import type { Custody, JointKey, Words } from "./key-state.ts";
+import {
+  aboutDealing,
+  dealTo,
+  isKind,
+  type JointSaying,
+  type JointWord,
+  jointWordId,
+  signersOf,
+  signJointWord,
+  transcriptOf,
+} from "./messages.ts";
+
+/** A block key with its secret. */
+export type BlockKey = HolderKey & { readonly signer: Signer };
+
+/** A writer's share of a threshold key, and its index among the holders. */
+export interface KeyShare {
+  readonly place: number;
+  readonly share: bigint;
+}
+
+/** The secrets of one writer. */
+export interface WriterSecrets {
+  readonly group: Digest;
+  readonly random: (count: number) => Uint8Array;
+  readonly nodeKey: Signer;
+  /** Returns the block key of this host with that public key, if it has it. */
+  readonly keyWith: (publicKey: PublicKey) => BlockKey | undefined;
+  /** Returns the share that this host saved before it erased its block key, by {@link sharingId}. */
+  readonly savedShare: (sharing: Digest) => KeyShare | undefined;
+  /** Called when this writer got a wrong share of a key, and cannot prove that safely. */
+  readonly onCheated?: (key: string, dealing: Pick<JointWord, "epoch" | "place">) => void;
+}
+
+/** A threshold key as a writer finds it in the replicated state. */
+export interface KeyContext extends Sharings {
+  readonly name: string;
+  readonly key: JointKey;
+  readonly view: KeyView & { readonly state: Pick<MirrorState, "convicted"> };
+}
+
+/** Queues a message under a name. `build` runs only if the name is new, and may find that nothing is to be sent. */
+export type Send = (name: string, build: () => Uint8Array | undefined) => void;
+
+/** A writer's index among some holders, with its block key. */
+export interface Holder {
+  readonly place: number;
+  readonly key: BlockKey;
+}
+
+/** Finds this host among holders that are named by their block keys. */
+export function holderAmong(
+  keys: readonly PublicKey[],
+  { keyWith }: Pick<WriterSecrets, "keyWith">,
+): Holder | undefined {
+  for (const [i, publicKey] of keys.entries()) {
+    const key = keyWith(publicKey);
+    if (key !== undefined) return { place: i + 1, key };
+  }
+  return undefined;
+}
+
+/** Decrypts a holder's share of each dealing; `undefined` for a wrong one. */
+function decryptAll(dealings: Words, holder: Holder): ReadonlyMap<number, bigint | undefined> {
+  return new Map(
+    [...dealings].map(([dealer, word]) => {
+      if (!isKind(word, "deals")) return [dealer, undefined];
+      return [
+        dealer,
+        openNumber(word.says, { ...holder, about: aboutDealing(word, word.says.to) }),
+      ];
+    }),
+  );
+}
+
+/** Returns a holder's share of a key; `undefined` if a dealer cheated it, or it had announced no share keys. */
+export function decryptShare({ dealings, isAgain }: Custody, holder: Holder): KeyShare | undefined {
+  const shares = new Map<number, bigint>();
+  for (const [dealer, share] of decryptAll(dealings, holder)) {
+    if (share === undefined) return undefined;
+    shares.set(dealer, share);
+  }
+  return { place: holder.place, share: joinShares(shares, isAgain) };
+}
+
+/** Decrypted shares that are cached. */
+const sharesMax = 64;
+
+/** A writer's part in the DKG: it deals, and it confirms the shares that it received, or blames their dealer. */
+export class KeyDealer {
+  readonly #secrets: WriterSecrets;
+  /** Bound: `sharesMax` (64); the oldest is dropped. */
+  readonly #shares = new Map<Digest, KeyShare | undefined>();
+
+  constructor(secrets: WriterSecrets) {
+    this.#secrets = secrets;
+  }
+
+  /** This writer's share in a sharing, if it has a right one. */
+  shareIn(sharing: Custody): KeyShare | undefined {
+    const id = sha256Text(`${sharingId(sharing)} ${sharing.epoch}`);
+    const holder = holderAmong(sharing.holders.keys, this.#secrets);
+    if (holder === undefined) return this.#secrets.savedShare(sharingId(sharing));
+    if (!this.#shares.has(id)) this.#shares.set(id, decryptShare(sharing, holder));
+    for (const [oldest] of this.#shares)
+      if (this.#shares.size > sharesMax) this.#shares.delete(oldest);
+    return this.#shares.get(id);
+  }
+
+  /**
+   * Queues what this writer owes to the DKG of a key; dealings only if `mayDeal`. Returns the order time at which a
+   * session finishes without a further message, or infinity.
+   */
+  poll(context: KeyContext, send: Send, mayDeal: boolean): number {
+    const { name, key, current, view } = context;
+    const sessions = sessionsOf(name, context, view);
+    for (const session of sessions) {
+      if (mayDeal) this.#deal(context, session, send);
+      if (session.enoughMs > 0) this.#verify(context, { ...session, round: key.round }, send);
+    }
+    // A proven wrong share needs no second proof: the key is being reshared.
+    const isV2 = hasRule("shareKeys", view.state);
+    if (current?.epoch === view.configuration.epoch && !(isV2 && current.liars.size > 0))
+      this.#verify(context, { ...current, round: key.round - 1 }, send);
+    return Math.min(...sessions.map((session) => finishTimeMs(context, session) ?? Infinity));
+  }
+
+  /** Deals a random contribution to a new key, or reshares this writer's share. */
+  #deal({ name, key, view }: KeyContext, session: Session, send: Send): void {
+    const { group, random, nodeKey } = this.#secrets;
+    const { configuration } = view;
+    const { source, recipients, dealings, liars } = session;
+    if (dealings.size >= dealingsNeeded(source, session, view)) return;
+    if (excludedIn(key, configuration.epoch).includes(nodeKey.publicKey)) return;
+    const holder = holderAmong((source?.holders ?? signersOf(configuration)).keys, this.#secrets);
+    const own = source === undefined ? holder : this.shareIn(source);
+    const signer = holder?.key.signer ?? (recipients && nodeKey);
+    if (own === undefined || signer === undefined) return;
+    if (dealings.has(own.place) || liars.has(own.place)) return;
+    const { epoch } = source ?? configuration;
+    const dealer = { key: name, made: key.by, round: key.round, epoch, place: own.place };
+    const inputs = [
+      key.by,
+      configurationDigest(configuration),
+      source && sharingId(source),
+      recipients,
+    ];
+    send(`deal ${name} ${key.round} ${sha256Text(inputs.join(" "))}`, () => {
+      const secret = "share" in own ? own.share : randomNumber(random);
+      const says = dealTo(secret, dealer, { to: configuration, recipients, random });
+      return signJointWord({ ...dealer, says }, signer, group);
+    });
+  }
+
+  #verify(
+    { name, key, view }: KeyContext,
+    { dealings, agreed, round }: Pick<Custody, "dealings" | "agreed"> & { readonly round: number },
+    send: Send,
+  ): void {
+    const { configuration, state } = view;
+    const holder = holderAmong(signersOf(configuration).keys, this.#secrets);
+    if (holder === undefined || agreed.has(holder.place)) return;
+    const sender = {
+      key: name,
+      made: key.by,
+      round,
+      epoch: configuration.epoch,
+      place: holder.place,
+    };
+    send(`verify ${name} ${round} ${transcriptOf(dealings)}`, () => {
+      const says = this.#verdict(dealings, holder, hasRule("shareKeys", state));
+      return says && signJointWord({ ...sender, says }, holder.key.signer, this.#secrets.group);
+    });
+  }
+
+  /** A holder's response to complete dealings; `undefined` if its share is wrong and it cannot prove that safely. */
+  #verdict(dealings: Words, holder: Holder, isV2: boolean): JointSaying | undefined {
+    const recipient = recipientsOf({ dealings })?.[holder.place - 1];
+    if (recipient && recipient !== deriveShareKey(holder.key, "dkg").publicKey) return undefined;
+    const [dealer] =
+      [...decryptAll(dealings, holder)].find(([, share]) => share === undefined) ?? [];
+    const wrong = dealer === undefined ? undefined : dealings.get(dealer);
+    if (wrong === undefined && !isV2) return { kind: "agrees", dealers: [...dealings.keys()] };
+    if (wrong === undefined) return { kind: "confirms", transcript: transcriptOf(dealings) };
+    if (!isKind(wrong, "deals")) return undefined;
+    const about = aboutDealing(wrong, wrong.says.to);
+    const proof = blame(wrong.says, { ...holder, about }, this.#secrets.random);
+    if (proof === undefined) this.#secrets.onCheated?.(wrong.key, wrong);
+    return proof && { kind: "blames", dealer: wrong.place, dealing: jointWordId(wrong), ...proof };
+  }
+}
+
+function finishTimeMs({ key, view }: KeyContext, session: Session): number | undefined {
+  if (hasRule("shareKeys", view.state)) return finishesAtMs(key, session, view);
+  const hasQuorum = session.agreed.size >= signersOf(view.configuration).needs;
+  return hasQuorum ? quorumSufficesAtMs(key, session) : undefined;
+}

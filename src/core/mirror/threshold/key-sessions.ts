@@ -1,0 +1,97 @@
+import { type Digest, hasRule, type PublicKey } from "../../base/index.ts";
+import { encode } from "../../codec/index.ts";
+import type { EpochConfiguration } from "../../committee/index.ts";
+import { taggedDigest } from "../../crypto/index.ts";
+import type { MirrorView } from "../execution.ts";
+import { stateKeys } from "../keys.ts";
+import type { MirrorState } from "../state.ts";
+import { dealtIn, emptySession, fallbacksMax, handoverTo } from "./key-records.ts";
+import { type Custody, decodeCustody, type Handover, type JointKey } from "./key-state.ts";
+import { areSameRecipients, recipientsIn } from "./share-keys.ts";
+
+/** What decides which DKG sessions are open. Execution and the writers derive them from it in the same way. */
+export interface KeyView extends Pick<MirrorView, "get"> {
+  readonly state: Pick<MirrorState, "protocol" | "shareKeys">;
+  readonly configuration: EpochConfiguration;
+}
+
+/** A DKG session that generates a key, or reshares it, for the current committee. */
+export interface Session extends Handover {
+  readonly storeKey: string;
+  /** The sharing whose holders deal; `undefined` for a new key. */
+  readonly source: Custody | undefined;
+  /** The keys to which its shares are encrypted; `undefined` for the block keys. */
+  readonly recipients: readonly PublicKey[] | undefined;
+}
+
+/** The sharings of a key. */
+export interface Sharings {
+  /** The one that signs; `undefined` until the key exists. */
+  readonly current: Custody | undefined;
+  /** Earlier ones, oldest first. They are kept until enough holders of the current one have confirmed their shares. */
+  readonly fallbacks: readonly Custody[];
+}
+
+/** Reads the sharings of a key from the store. */
+export function sharingsOf(name: string, { get }: Pick<MirrorView, "get">): Sharings {
+  const read = (storeKey: string): Custody | undefined => {
+    const stored = get(storeKey);
+    return stored && decodeCustody(stored);
+  };
+  const slots = Array.from({ length: fallbacksMax }, (_, slot) =>
+    stateKeys.jointBefore(name, slot),
+  );
+  return {
+    current: read(stateKeys.jointNow(name)),
+    fallbacks: slots.flatMap((one) => read(one) ?? []),
+  };
+}
+
+/** Names a sharing by its commitments. */
+export function sharingId({ coefficients }: Custody): Digest {
+  return taggedDigest("sharing", encode(coefficients));
+}
+
+/** The keys to which these dealings encrypt their shares; `undefined` for the block keys, or without a dealing. */
+export function recipientsOf({
+  dealings,
+}: Pick<Custody, "dealings">): readonly PublicKey[] | undefined {
+  const [first] = dealtIn(dealings).values();
+  return first?.encryption?.recipients;
+}
+
+/** Returns the open sessions of a key. Each of its sharings has one; the first to finish wins. */
+export function sessionsOf(name: string, sharings: Sharings, view: KeyView): readonly Session[] {
+  const { current, fallbacks } = sharings;
+  const { state, configuration, get } = view;
+  const { epoch } = configuration;
+  const storeKey = stateKeys.jointNext(name);
+  const stored = handoverTo(get(storeKey), epoch);
+  const isImport = stored.dealings.has(0);
+  if (isImport || !hasRule("shareKeys", state)) {
+    const session = { ...stored, storeKey, source: current, recipients: recipientsOf(stored) };
+    return current?.epoch === epoch ? [] : [session];
+  }
+  const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "dkg");
+  if (recipients === undefined || (current && isIntact(current, epoch, recipients))) return [];
+  // A writer that announces its keys late must get a share too, so the session starts again.
+  const valid = (session: Handover): Handover =>
+    areSameRecipients(recipientsOf(session), recipients) ? session : emptySession(epoch);
+  const main = { ...valid(stored), storeKey, source: current, recipients };
+  const repairs = fallbacks.map((source, slot) => {
+    const repairKey = stateKeys.jointRepair(name, slot);
+    return { ...valid(handoverTo(get(repairKey), epoch)), storeKey: repairKey, source, recipients };
+  });
+  return [main, ...repairs];
+}
+
+/** Whether every writer with announced keys has a share, and none was proven wrong. */
+function isIntact(sharing: Custody, epoch: number, recipients: readonly PublicKey[]): boolean {
+  const isForAll = sharing.epoch === epoch && areSameRecipients(recipientsOf(sharing), recipients);
+  return isForAll && sharing.liars.size === 0;
+}
+
+/** Node keys of the dealers that the sessions of an epoch ignore. */
+export function excludedIn({ dkg }: JointKey, epoch: number): readonly PublicKey[] {
+  return dkg?.epoch === epoch ? dkg.excluded : [];
+}

@@ -1,0 +1,263 @@
+import {
+  assert,
+  compareText,
+  concatBytes,
+  type Digest,
+  fail,
+  fromHex,
+  limits,
+  ok,
+  type Result,
+  runToEnd,
+  type Steps,
+  toHex,
+} from "../../base/index.ts";
+import {
+  arrayHead,
+  bytes,
+  encode,
+  fields,
+  natural,
+  optional,
+  Pieces,
+  readValue,
+  require,
+  type Shape,
+  text,
+  type Value,
+} from "../../codec/index.ts";
+import { sha256 } from "../../crypto/index.ts";
+import { type Leaf, leafShape, leafValue } from "./entry.ts";
+import { isTreeName, parsePath } from "./path.ts";
+
+/** The change of one path. `leaf: undefined` deletes it. `expect` is what the publisher saw there. */
+export interface Change {
+  readonly path: string;
+  readonly leaf: Leaf | undefined;
+  readonly expect: "anything" | "absent" | Digest;
+}
+
+/** Changes to one tree that are applied together, in path order, each path once. */
+export interface ChangeList {
+  readonly tree: string;
+  /** The height of the state that the publisher saw. */
+  readonly baseHeight: number;
+  readonly changes: readonly Change[];
+}
+
+function expectValue(expect: Change["expect"]): Value {
+  if (expect === "anything") return null;
+  return expect === "absent" ? new Uint8Array(0) : fromHex(expect);
+}
+
+function expectOf(value: Uint8Array | null, what: string): Change["expect"] {
+  if (value === null) return "anything";
+  if (value.length === 0) return "absent";
+  require(value.length === 32, `${what} is a fingerprint`);
+  return toHex(value) as Digest;
+}
+
+/** The canonical bytes of a change list. An update record names them by their SHA-256. */
+export function encodeChanges(changes: ChangeList): Uint8Array {
+  return runToEnd(encodingChanges(changes));
+}
+
+/** {@link encodeChanges} in steps: a long list takes seconds. */
+export function* encodingChanges({ tree, baseHeight, changes }: ChangeList): Steps<Uint8Array> {
+  const sorted = changes.toSorted((a, b) => compareText(a.path, b.path));
+  const pieces = [arrayHead(3), encode(tree), encode(baseHeight), arrayHead(sorted.length)];
+  for (let i = 0; i < sorted.length; i += changesPerStep) {
+    const values = sorted
+      .slice(i, i + changesPerStep)
+      .map(
+        ({ path, leaf, expect }): Value => [
+          path,
+          leaf === undefined ? null : leafValue(leaf),
+          expectValue(expect),
+        ],
+      );
+    pieces.push(encode(values).subarray(arrayHead(values.length).length));
+    yield values.length;
+  }
+  return concatBytes(pieces);
+}
+
+const changeShape: Shape<Change> = (value, what) => {
+  const [path, leaf, expect] = fields(3)(value, what);
+  return {
+    path: text(limits.pathBytesMax)(path, `${what}.path`),
+    leaf: optional(leafShape)(leaf, `${what}.leaf`) ?? undefined,
+    expect: expectOf(optional(bytes(32))(expect, `${what}.expect`), `${what}.expect`),
+  };
+};
+
+/**
+ * Reads a change list of any origin, with the same answer on every host. Faults: MALFORMED_*, BAD_TREE, BAD_PATH,
+ * BAD_ORDER, TOO_DENSE, WRONG_SIZE.
+ */
+export function decodeChanges(encoded: Uint8Array): Result<ChangeList> {
+  return runToEnd(readingChanges(encoded));
+}
+
+assert(
+  limits.changesMax * limits.bytesPerChangeMin <= limits.changeListBytesMax,
+  "the longest list has room for the most changes",
+);
+
+const changesPerStep = 64;
+/** Work of reading a change, in the unit of {@link Steps}. */
+const readWork = 2;
+/** Bound for the encoded items of one change, which has eleven at most. */
+const itemsPerChange = 32;
+
+/**
+ * The blobs of decoded lists. Reading collects them anyway, in steps. Bound: weak: the blobs of a decoded change list,
+ * as long as it is in use.
+ */
+const blobsRead = new WeakMap<ChangeList, ReadonlyMap<Digest, number>>();
+
+/** {@link decodeChanges} in steps: a long list takes seconds. */
+export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> {
+  const pieces = new Pieces(encoded, itemsPerChange);
+  const head = readHead(pieces, encoded.length);
+  if (!head.ok) return head;
+  const { tree, baseHeight, count } = head.value;
+  const density = new Density(encoded.length);
+  if (density.isTooMany(count)) return density.fault;
+  const changes: Change[] = [];
+  const sizes = new Map<Digest, number>();
+  for (let i = 1; i <= count; i++) {
+    const change = readChange(pieces, changes.at(-1)?.path);
+    if (!change.ok) return change;
+    if (density.isTooDeep(change.value.path)) return density.fault;
+    if (hasOtherSize(change.value, sizes))
+      return fail("WRONG_SIZE", "the list gives one content two sizes");
+    changes.push(change.value);
+    if (i % changesPerStep === 0) yield readWork * changesPerStep;
+  }
+  assert(changes.length > 0, "a change list changes something");
+  const end = pieces.end();
+  if (!end.ok) return end;
+  const list = { tree, baseHeight, changes };
+  blobsRead.set(list, sizes);
+  return ok(list);
+}
+
+/** Whether an earlier change of the list gives the same content another size. */
+function hasOtherSize({ leaf }: Change, sizes: Map<Digest, number>): boolean {
+  if (leaf?.kind !== "file") return false;
+  const before = sizes.get(leaf.digest) ?? leaf.size;
+  sizes.set(leaf.digest, before);
+  return before !== leaf.size;
+}
+
+/** Reads the fields before the changes, and the number of changes. */
+function readHead(
+  pieces: Pieces,
+  listBytes: number,
+): Result<{ readonly tree: string; readonly baseHeight: number; readonly count: number }> {
+  if (listBytes > limits.changeListBytesMax)
+    return fail("MALFORMED_SHAPE", "the change list is too long");
+  const fieldCount = pieces.array();
+  if (!fieldCount.ok) return fieldCount;
+  if (fieldCount.value !== 3) return fail("MALFORMED_SHAPE", "changes has 3 fields");
+  const [tree, baseHeight] = [pieces.value(), pieces.value()];
+  if (!tree.ok) return tree;
+  if (!baseHeight.ok) return baseHeight;
+  const head = readValue([tree.value, baseHeight.value], headShape, "changes");
+  const count = pieces.array();
+  if (!head.ok) return head;
+  if (!count.ok) return count;
+  if (count.value > limits.changesMax)
+    return fail("MALFORMED_SHAPE", `more than ${limits.changesMax} changes`);
+  if (!isTreeName(head.value.tree))
+    return fail("BAD_TREE", `${JSON.stringify(head.value.tree)} is not a tree's name`);
+  if (count.value === 0) return fail("BAD_ORDER", "the change list is empty");
+  return ok({ ...head.value, count: count.value });
+}
+
+const headShape: Shape<{ readonly tree: string; readonly baseHeight: number }> = (value, what) => {
+  const [tree, baseHeight] = fields(2)(value, what);
+  return {
+    tree: text(limits.treeNameBytesMax)(tree, `${what}.tree`),
+    baseHeight: natural()(baseHeight, `${what}.baseHeight`),
+  };
+};
+
+/** The next change; its path stands behind `before`. */
+function readChange(pieces: Pieces, before: string | undefined): Result<Change> {
+  const value = pieces.value();
+  if (!value.ok) return value;
+  const change = readValue(value.value, changeShape, "change");
+  if (!change.ok) return change;
+  const { path } = change.value;
+  const names = parsePath(path);
+  if (!names.ok) return names;
+  if (before !== undefined && compareText(before, path) >= 0)
+    return fail("BAD_ORDER", "paths must be in ascending order, each once");
+  return change;
+}
+
+/** Changes and directories that any list may have, however short it is. */
+const freeOf = { changes: 64, directories: 256 };
+const slash = 0x2f;
+
+/**
+ * Bounds the work that a list causes on every host. It grows with the changes and with the directories on the way to
+ * their paths, since each is written anew. The length of the list bounds both, so that no list costs many times as much
+ * as another one of its length.
+ */
+class Density {
+  readonly #listBytes: number;
+  #directories = 0;
+  #before = "";
+
+  constructor(listBytes: number) {
+    this.#listBytes = listBytes;
+  }
+
+  isTooMany(changes: number): boolean {
+    return changes > freeOf.changes + this.#listBytes / limits.bytesPerChangeMin;
+  }
+
+  /** Counts the new directories on the way to a path. Paths are in order, so those below one directory are adjacent. */
+  isTooDeep(path: string): boolean {
+    assert(this.#before < path, "the paths of a list rise");
+    for (let at = sharedPrefix(this.#before, path); at < path.length; at++)
+      if (path.charCodeAt(at) === slash) this.#directories++;
+    this.#before = path;
+    return this.#directories > freeOf.directories + this.#listBytes / limits.bytesPerDirectoryMin;
+  }
+
+  get fault(): Result<never> {
+    return fail(
+      "TOO_DENSE",
+      `the list causes too much work for its length: it needs ${limits.bytesPerChangeMin} bytes per change and ${limits.bytesPerDirectoryMin} per directory; publish fewer deep paths at once`,
+    );
+  }
+}
+
+function sharedPrefix(a: string, b: string): number {
+  let length = 0;
+  while (length < a.length && a.charCodeAt(length) === b.charCodeAt(length)) length++;
+  assert(length <= b.length, "two paths share no more than the shorter one");
+  return length;
+}
+
+/** Digest of a change list's bytes. */
+export function changesDigest(encoded: Uint8Array): Digest {
+  return sha256(encoded);
+}
+
+/** The blobs that a change list names, each once, with their sizes in bytes. */
+export function blobsOf(changes: ChangeList): ReadonlyMap<Digest, number> {
+  const known = blobsRead.get(changes);
+  if (known !== undefined) return known;
+  const blobs = new Map<Digest, number>();
+  for (const { leaf } of changes.changes) {
+    if (leaf?.kind !== "file") continue;
+    assert((blobs.get(leaf.digest) ?? leaf.size) === leaf.size, "a content has one size");
+    blobs.set(leaf.digest, leaf.size);
+  }
+  return blobs;
+}

@@ -1,0 +1,272 @@
+import {
+  assert,
+  compareText,
+  type Digest,
+  fromHex,
+  runToEnd,
+  type Steps,
+} from "../../base/index.ts";
+import { encode, type Value } from "../../codec/index.ts";
+import { sha256Text } from "../../crypto/index.ts";
+import {
+  bucketEntriesMax,
+  type Child,
+  type Directories,
+  type DirectoryNode,
+  depthMax,
+  entryNamed,
+  load,
+  type NodeSource,
+  nibble,
+  nodeBytesMax,
+  nodeDigest,
+} from "./directory-node.ts";
+import { type Entry, entryValue, type NamedEntry } from "./entry.ts";
+
+/** Work of reading or writing a node, in the unit of {@link Steps}. */
+const nodeWork = 3;
+const namesPerStep = 256;
+/** Decoded nodes that {@link DirectoryStore.remembering} keeps: those of a directory with some thousand entries. */
+const rememberedMax = 512;
+
+/** Stores a node that an update made. */
+export type NodeWriter = (root: Digest, node: Uint8Array) => void;
+
+interface Named {
+  readonly name: string;
+  readonly hash: Digest;
+}
+
+interface Edit extends Named {
+  /** `undefined` removes the name. */
+  readonly entry: Entry | undefined;
+}
+
+/** An entry that stays. Its name is hashed only if its bucket is split. */
+type Kept = NamedEntry & Partial<Named>;
+
+/** Reads and edits directories, on top of any store of nodes. */
+export class DirectoryStore implements Directories {
+  readonly #read: NodeSource;
+  readonly #write: NodeWriter;
+
+  constructor(read: NodeSource, write: NodeWriter) {
+    this.#read = read;
+    this.#write = write;
+  }
+
+  /** The same store, for one update: it looks up names and then edits them, and decodes each node only once. */
+  remembering(): DirectoryStore {
+    const known = new Map<Digest, DirectoryNode>();
+    const read: NodeSource = (root) => {
+      const node = known.get(root) ?? load(root, this.#read);
+      if (known.size >= rememberedMax) known.clear();
+      known.set(root, node);
+      return node;
+    };
+    return new DirectoryStore(read, this.#write);
+  }
+
+  get(root: Digest | undefined, name: string): Entry | undefined {
+    return entryNamed(this.#read, root, name);
+  }
+
+  /** The entries with these names, as far as they exist. One walk finds them all and reads each node once. */
+  *getMany(root: Digest | undefined, names: Iterable<string>): Steps<ReadonlyMap<string, Entry>> {
+    const found = new Map<string, Entry>();
+    if (root === undefined) return found;
+    const wanted: Named[] = [];
+    for (const name of names) {
+      wanted.push({ name, hash: sha256Text(name) });
+      if (wanted.length % namesPerStep === 0) yield namesPerStep;
+    }
+    if (wanted.length > 0) yield* this.#find(root, { wanted, depth: 0 }, found);
+    assert(found.size <= wanted.length, "only wanted names are found");
+    return found;
+  }
+
+  *#find(
+    root: Digest,
+    { wanted, depth }: { readonly wanted: readonly Named[]; readonly depth: number },
+    found: Map<string, Entry>,
+  ): Steps<void> {
+    assert(wanted.length > 0, "a node is read for some name");
+    const node = load(root, this.#read);
+    yield nodeWork;
+    if (node.kind === "bucket") {
+      const names = new Set(wanted.map(({ name }) => name));
+      for (const { name, entry } of node.entries) if (names.has(name)) found.set(name, entry);
+      return;
+    }
+    for (const [slot, group] of groupByNibble(wanted, depth)) {
+      const child = node.children[slot];
+      if (child !== null && child !== undefined)
+        yield* this.#find(child.root, { wanted: group, depth: depth + 1 }, found);
+    }
+  }
+
+  /** All entries of a directory, in name order. */
+  list(root: Digest | undefined): NamedEntry[] {
+    return runToEnd(this.listing(root));
+  }
+
+  /** {@link list} in steps. */
+  *listing(root: Digest | undefined): Steps<NamedEntry[]> {
+    const entries: NamedEntry[] = [];
+    if (root !== undefined) yield* this.#collecting(root, entries);
+    return entries.sort((a, b) => compareText(a.name, b.name));
+  }
+
+  *#collecting(root: Digest, into: NamedEntry[]): Steps<void> {
+    const node = load(root, this.#read);
+    yield nodeWork;
+    if (node.kind === "bucket") into.push(...node.entries);
+    else
+      for (const child of node.children)
+        if (child !== null) yield* this.#collecting(child.root, into);
+  }
+
+  /** Sets the entry of each name in `edits`, or removes it. Returns the new directory; `undefined` once it is empty. */
+  edit(root: Digest | undefined, edits: ReadonlyMap<string, Entry | undefined>): Child | undefined {
+    return runToEnd(this.editing(root, edits));
+  }
+
+  /** {@link edit} in steps. */
+  *editing(
+    root: Digest | undefined,
+    edits: ReadonlyMap<string, Entry | undefined>,
+  ): Steps<Child | undefined> {
+    const list: Edit[] = [];
+    for (const [name, entry] of edits) {
+      list.push({ name, hash: sha256Text(name), entry });
+      if (list.length % namesPerStep === 0) yield namesPerStep;
+    }
+    if (list.length === 0)
+      return root === undefined ? undefined : { root, count: this.count(root) };
+    const made = yield* this.#update(root, list, 0);
+    assert(made === undefined || made.count > 0, "an empty directory has no node");
+    return made;
+  }
+
+  /** Number of entries of a directory. Reads only its top node. */
+  count(root: Digest): number {
+    const node = load(root, this.#read);
+    if (node.kind === "bucket") return node.entries.length;
+    return node.children.reduce((sum, child) => sum + (child?.count ?? 0), 0);
+  }
+
+  /** The entry at an index of a fixed order, 0 … {@link count} − 1, to draw one at random; `undefined` beyond. */
+  nth(root: Digest, index: number): NamedEntry | undefined {
+    assert(Number.isInteger(index) && index >= 0, "an index is a natural number");
+    const node = load(root, this.#read);
+    if (node.kind === "bucket") return node.entries[index];
+    let before = 0;
+    for (const child of node.children) {
+      if (child === null) continue;
+      if (index < before + child.count) return this.nth(child.root, index - before);
+      before += child.count;
+    }
+    return undefined;
+  }
+
+  *#update(
+    root: Digest | undefined,
+    edits: readonly Edit[],
+    depth: number,
+  ): Steps<Child | undefined> {
+    assert(depth <= depthMax, "the trie is no deeper than the hash");
+    assert(edits.length > 0, "a node is written for some edit");
+    const node = root === undefined ? undefined : load(root, this.#read);
+    if (node?.kind !== "inner") return yield* this.#rebuild(node?.entries ?? [], edits, depth);
+    const groups = groupByNibble(edits, depth);
+    const children: (Child | null)[] = [];
+    for (const [i, child] of node.children.entries()) {
+      const group = groups.get(i);
+      const isSame = group === undefined;
+      children.push(
+        isSame ? child : ((yield* this.#update(child?.root, group, depth + 1)) ?? null),
+      );
+    }
+    yield nodeWork;
+    return this.#inner(children);
+  }
+
+  *#rebuild(
+    entries: readonly NamedEntry[],
+    edits: readonly Edit[],
+    depth: number,
+  ): Steps<Child | undefined> {
+    const untouched = new Map(entries.map(({ name, entry }) => [name, entry]));
+    for (const { name } of edits) untouched.delete(name);
+    const kept: Kept[] = edits.filter((edit): edit is Edit & Kept => edit.entry !== undefined);
+    for (const [name, entry] of untouched) kept.push({ name, entry });
+    return yield* this.#build(kept, depth);
+  }
+
+  *#build(edits: readonly Kept[], depth: number): Steps<Child | undefined> {
+    if (edits.length === 0) return undefined;
+    if (edits.length <= bucketEntriesMax) {
+      yield nodeWork + edits.length;
+      return this.#bucket(edits);
+    }
+    const groups = groupByNibble(edits, depth);
+    const children: (Child | null)[] = [];
+    for (let i = 0; i < 16; i++)
+      children.push((yield* this.#build(groups.get(i) ?? [], depth + 1)) ?? null);
+    yield nodeWork;
+    const made = this.#inner(children);
+    assert(made?.count === edits.length, "a directory holds every entry once");
+    return made;
+  }
+
+  #bucket(entries: readonly NamedEntry[]): Child {
+    assert(
+      entries.length > 0 && entries.length <= bucketEntriesMax,
+      "a bucket is neither empty nor too full",
+    );
+    const sorted = entries.toSorted((a, b) => compareText(a.name, b.name));
+    const areDistinct = sorted.every((one, i) => i === 0 || sorted[i - 1]?.name !== one.name);
+    assert(areDistinct, "a bucket has each name once");
+    return { root: this.#put([0, sorted.map(entryValue)]), count: entries.length };
+  }
+
+  /** Writes a node with these children, or a bucket if their entries fit one. */
+  #inner(children: readonly (Child | null)[]): Child | undefined {
+    assert(children.length === 16, "an inner node has sixteen children");
+    const count = children.reduce((sum, child) => sum + (child?.count ?? 0), 0);
+    if (count === 0) return undefined;
+    if (count <= bucketEntriesMax) {
+      const entries: NamedEntry[] = [];
+      for (const child of children)
+        if (child !== null) runToEnd(this.#collecting(child.root, entries));
+      assert(entries.length === count, "a node counts the entries below it");
+      return this.#bucket(entries);
+    }
+    const value = children.map((child) =>
+      child === null ? null : [fromHex(child.root), child.count],
+    );
+    return { root: this.#put([1, value]), count };
+  }
+
+  #put(value: Value): Digest {
+    const bytes = encode(value);
+    assert(bytes.length <= nodeBytesMax, "a proof has room for every node");
+    const root = nodeDigest(bytes);
+    this.#write(root, bytes);
+    return root;
+  }
+}
+
+function groupByNibble<T extends Named | Kept>(
+  items: readonly T[],
+  depth: number,
+): Map<number, T[]> {
+  const groups = new Map<number, T[]>();
+  for (const item of items) {
+    const slot = nibble(item.hash ?? sha256Text(item.name), depth);
+    const group = groups.get(slot);
+    if (group === undefined) groups.set(slot, [item]);
+    else group.push(item);
+  }
+  return groups;
+}

@@ -1,0 +1,95 @@
+import { assert, fail, isLongerThan, limits, ok, type Result } from "../../base/index.ts";
+
+assert(limits.treeNameBytesMax <= limits.nameBytesMax, "a tree is an entry of a directory");
+assert(2 * limits.pathDepthMax <= limits.pathBytesMax, "the deepest path is not too long");
+
+const treeName = /^[A-Za-z0-9][A-Za-z0-9._+-]*(~[0-9a-f]{8})?$/;
+
+/**
+ * Whether a tree may have this name: at most 64 letters, digits, `.`, `_`, `+` and `-`, a letter or digit first. The name of
+ * a sealed tree ends in `~` and eight digits.
+ */
+export function isTreeName(name: string): boolean {
+  return name.length <= limits.treeNameBytesMax && treeName.test(name);
+}
+
+/** Whether a tree may have this name that has no sealed content. */
+export function isPlainTreeName(name: string): boolean {
+  return isTreeName(name) && !name.includes("~");
+}
+
+/** The name of a tree with sealed content for `tree`. `random` are four bytes in hexadecimal. */
+export function sealedTreeName(tree: string, random: string): string {
+  return `${tree}~${random}`;
+}
+
+/** The tree for which a sealed tree has content; any other tree itself. */
+export function unsealedTreeName(tree: string): string {
+  const end = tree.indexOf("~");
+  return end < 0 ? tree : tree.slice(0, end);
+}
+
+/** C0 and C1 control characters and DEL. They can forge terminal output and log lines. */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: refusing control characters is what this is for
+const control = /[\u0000-\u001f\u007f-\u009f]/;
+const loneSurrogate = /[\uD800-\uDBFF](?![\uDC00-\uDFFF])|(?<![\uD800-\uDBFF])[\uDC00-\uDFFF]/;
+
+/** Why a component of a path is refused, or `undefined` if it is valid. */
+export function nameFault(name: string): string | undefined {
+  if (name === "") return "an empty name (a leading, trailing or double slash)";
+  if (name === "." || name === "..") return `the name "${name}"`;
+  if (name.includes("/")) return "a slash inside a name";
+  if (control.test(name)) return "a control character";
+  if (loneSurrogate.test(name)) return "text that is not Unicode";
+  if (isLongerThan(name, limits.nameBytesMax)) return `a name over ${limits.nameBytesMax} bytes`;
+  return undefined;
+}
+
+/** Splits a path inside a tree into its components. Fault: BAD_PATH, with the reason. */
+export function parsePath(path: string): Result<readonly string[]> {
+  const names = path.split("/");
+  if (names.length > limits.pathDepthMax)
+    return fail("BAD_PATH", `more than ${limits.pathDepthMax} directories deep`);
+  if (isLongerThan(path, limits.pathBytesMax)) {
+    return fail("BAD_PATH", `a path over ${limits.pathBytesMax} bytes`);
+  }
+  for (const name of names) {
+    const fault = nameFault(name);
+    if (fault !== undefined) return fail("BAD_PATH", `${JSON.stringify(path)} has ${fault}`);
+  }
+  return ok(names);
+}
+
+/** Like {@link parsePath}, for a path that begins with the name of its tree. That name does not count for the limits. */
+export function parseTreePath(path: string): Result<readonly string[]> {
+  const end = path.indexOf("/");
+  const tree = path.slice(0, end);
+  if (end < 0 || !isTreeName(tree)) return parsePath(path);
+  const names = parsePath(path.slice(end + 1));
+  return names.ok ? ok([tree, ...names.value]) : names;
+}
+
+/** Folds case, normalises Unicode and drops invisible characters, as file systems do when they compare names. */
+function fold(path: string): string {
+  const visible = path.normalize("NFKD").replace(/\p{Default_Ignorable_Code_Point}/gu, "");
+  return visible.toUpperCase().toLowerCase().toUpperCase().normalize("NFKD");
+}
+
+/**
+ * Groups of paths that would overwrite one another on a file system that folds case or normalises Unicode. Each group
+ * holds two or more paths, or directories on the way to them, that differ only in that.
+ */
+export function exportCollisions(paths: Iterable<string>): readonly (readonly string[])[] {
+  const groups = new Map<string, Set<string>>();
+  for (const path of paths) {
+    for (let end = path.length; end > 0; end = path.lastIndexOf("/", end - 1)) {
+      const prefix = path.slice(0, end);
+      const folded = fold(prefix);
+      const group = groups.get(folded);
+      if (group === undefined) groups.set(folded, new Set([prefix]));
+      else if (group.has(prefix)) break;
+      else group.add(prefix);
+    }
+  }
+  return [...groups.values()].filter((group) => group.size > 1).map((group) => [...group]);
+}

@@ -1,0 +1,240 @@
+import {
+  assert,
+  compareText,
+  type Digest,
+  limits,
+  runToEnd,
+  type Steps,
+  utf8,
+} from "../../base/index.ts";
+import type { Change } from "./changes.ts";
+import type { DirectoryStore } from "./directory.ts";
+import type { Directories } from "./directory-node.ts";
+import { type Entry, fingerprint, type Leaf, sameLeaf } from "./entry.ts";
+
+/** How far the directories of a tree lead along a path. */
+export interface Descent {
+  /** The entry after the first `depth` names; `undefined` if there is none. */
+  readonly entry: Entry | undefined;
+  /** Less than the length of the path if the entry is absent, a file or a link. */
+  readonly depth: number;
+}
+
+/** Follows a path to its end, or to the first name on it that is no directory. Reads each directory once. */
+export function descend(
+  store: Directories,
+  root: Digest | undefined,
+  names: readonly string[],
+): Descent {
+  let entry: Entry | undefined =
+    root === undefined ? undefined : { kind: "directory", root, count: 0 };
+  let depth = 0;
+  for (const name of names) {
+    if (entry?.kind !== "directory") break;
+    entry = store.get(entry.root, name);
+    depth++;
+  }
+  return { entry, depth };
+}
+
+/** The entry at a path of a tree, or `undefined`. The empty path is the tree's root directory. */
+export function lookup(
+  store: Directories,
+  root: Digest | undefined,
+  names: readonly string[],
+): Entry | undefined {
+  const { entry, depth } = descend(store, root, names);
+  return depth === names.length ? entry : undefined;
+}
+
+/** All leaves below a directory with their paths, depth first in name order. */
+export function* leavesOf(
+  store: DirectoryStore,
+  root: Digest | undefined,
+  prefix = "",
+): Generator<{ readonly path: string; readonly leaf: Leaf }> {
+  for (const { name, entry } of store.list(root)) {
+    if (entry.kind === "directory") yield* leavesOf(store, entry.root, `${prefix}${name}/`);
+    else yield { path: prefix + name, leaf: entry };
+  }
+}
+
+/** A path at which two trees differ. `before` or `after` is `undefined` where the path has no file or link. */
+export interface Difference {
+  readonly path: string;
+  readonly before: Leaf | undefined;
+  readonly after: Leaf | undefined;
+}
+
+/** Differences between two trees, depth first in name order. Equal subtrees are not visited. */
+export function* differences(
+  store: DirectoryStore,
+  roots: { readonly before: Digest | undefined; readonly after: Digest | undefined },
+  prefix = "",
+): Generator<Difference> {
+  if (roots.before === roots.after) return;
+  assert(prefix === "" || prefix.endsWith("/"), "a prefix is a directory");
+  const before = new Map(store.list(roots.before).map(({ name, entry }) => [name, entry]));
+  const after = new Map(store.list(roots.after).map(({ name, entry }) => [name, entry]));
+  for (const name of [...new Set([...before.keys(), ...after.keys()])].sort(compareText)) {
+    const [old, now] = [before.get(name), after.get(name)];
+    const leaves = { before: leafOf(old), after: leafOf(now) };
+    if (!sameOrBothAbsent(leaves.before, leaves.after)) yield { path: prefix + name, ...leaves };
+    yield* differences(
+      store,
+      { before: rootOfEntry(old), after: rootOfEntry(now) },
+      `${prefix}${name}/`,
+    );
+  }
+}
+
+function leafOf(entry: Entry | undefined): Leaf | undefined {
+  return entry === undefined || entry.kind === "directory" ? undefined : entry;
+}
+
+function rootOfEntry(entry: Entry | undefined): Digest | undefined {
+  return entry?.kind === "directory" ? entry.root : undefined;
+}
+
+function sameOrBothAbsent(a: Leaf | undefined, b: Leaf | undefined): boolean {
+  return a === undefined || b === undefined ? a === b : sameLeaf(a, b);
+}
+
+export type Applied =
+  | { readonly kind: "applied"; readonly root: Digest | undefined; readonly count: number }
+  | { readonly kind: "conflict"; readonly paths: readonly string[] };
+
+/** The conflicting paths that a leaf of the log names: their number and total length are bounded. */
+function namedConflicts(paths: readonly string[]): readonly string[] {
+  let bytes = 0;
+  return paths.slice(0, limits.conflictPathsMax).filter((path) => {
+    bytes += utf8(path).length;
+    return bytes <= limits.conflictBytesMax;
+  });
+}
+
+/**
+ * Applies all changes or none. A change conflicts if its path does not hold what the publisher saw there, unless it
+ * already holds what the change wants. It also conflicts if a file would take the place of a directory that is still
+ * needed. All changes of a list take effect together: to delete a file makes room for a directory, and to delete all
+ * entries of a directory makes room for a file.
+ */
+export function applyChanges(
+  store: DirectoryStore,
+  root: Digest | undefined,
+  changes: readonly Change[],
+): Applied {
+  return runToEnd(applyingChanges(store, root, changes));
+}
+
+/** {@link applyChanges} in steps. */
+export function* applyingChanges(
+  store: DirectoryStore,
+  root: Digest | undefined,
+  changes: readonly Change[],
+): Steps<Applied> {
+  const work = new Application(store.remembering());
+  const steps: Step[] = [];
+  for (const change of changes) {
+    yield stepWork;
+    steps.push({ change, names: change.path.split("/") });
+  }
+  const child = yield* work.directory(root, steps, 0);
+  assert(work.conflicts.length <= changes.length, "a change conflicts at most once");
+  if (work.conflicts.length > 0) {
+    const paths = namedConflicts(work.conflicts);
+    assert(paths.length > 0, "a conflict names a path");
+    return { kind: "conflict", paths };
+  }
+  return { kind: "applied", root: child?.root, count: child?.count ?? 0 };
+}
+
+/** Work of sorting one change into its directory, in the unit of {@link Steps}. */
+const stepWork = 0.2;
+
+interface Step {
+  readonly change: Change;
+  readonly names: readonly string[];
+}
+
+class Application {
+  /** Bound: one call: at most one per change of one list (`changesMax`). */
+  readonly conflicts: string[] = [];
+  readonly #store: DirectoryStore;
+
+  constructor(store: DirectoryStore) {
+    this.#store = store;
+  }
+
+  /** Applies the changes below a directory. Returns it, or `undefined` once it is empty. */
+  *directory(
+    root: Digest | undefined,
+    steps: readonly Step[],
+    depth: number,
+  ): Steps<{ root: Digest; count: number } | undefined> {
+    const groups = new Map<string, { direct: Change | undefined; nested: Step[] }>();
+    for (const step of steps) {
+      yield stepWork;
+      const name = step.names[depth] ?? "";
+      const group = groups.get(name) ?? { direct: undefined, nested: [] };
+      assert(step.names.length > depth, "a change is below its directory");
+      const isRepeated = step.names.length === depth + 1 && group.direct !== undefined;
+      assert(!isRepeated, "a list changes each path once");
+      if (step.names.length === depth + 1) group.direct = step.change;
+      else group.nested.push(step);
+      groups.set(name, group);
+    }
+    const edits = new Map<string, Entry | undefined>();
+    yield groups.size;
+    const present = yield* this.#store.getMany(root, groups.keys());
+    for (const [name, group] of groups) {
+      const old = present.get(name);
+      const now = yield* this.#entry(old, group, depth);
+      if (old !== undefined || now !== undefined) edits.set(name, now);
+    }
+    return yield* this.#store.editing(root, edits);
+  }
+
+  /** The entry of a name after the change of that very path (`direct`) and those below it (`nested`). */
+  *#entry(
+    old: Entry | undefined,
+    { direct, nested }: { readonly direct: Change | undefined; readonly nested: readonly Step[] },
+    depth: number,
+  ): Steps<Entry | undefined> {
+    assert(direct !== undefined || nested.length > 0, "a name is visited for some change");
+    const isMet = direct === undefined || meetsExpectation(leafOf(old), direct);
+    if (!isMet) this.conflicts.push(direct.path);
+    if (old !== undefined && old.kind !== "directory" && direct === undefined)
+      return this.#keepLeaf(old, nested);
+    const below = yield* this.#directoryAfter(old, nested, depth + 1);
+    if (below === undefined) return direct?.leaf;
+    if (direct?.leaf !== undefined && isMet) this.conflicts.push(direct.path);
+    return below;
+  }
+
+  /** The directory after the changes below it; `undefined` if nothing is below it. */
+  *#directoryAfter(
+    old: Entry | undefined,
+    nested: readonly Step[],
+    depth: number,
+  ): Steps<Entry | undefined> {
+    if (nested.length === 0) return old?.kind === "directory" ? old : undefined;
+    const root = old?.kind === "directory" ? old.root : undefined;
+    const child = yield* this.directory(root, nested, depth);
+    return child && { kind: "directory", ...child };
+  }
+
+  /** Keeps a file or link. A change that puts something below it conflicts; a deletion there has nothing to do. */
+  #keepLeaf(old: Leaf, nested: readonly Step[]): Entry {
+    for (const { change } of nested)
+      if (change.leaf !== undefined) this.conflicts.push(change.path);
+    return old;
+  }
+}
+
+/** Optimistic concurrency control per path: it still holds what the publisher saw, or already what the change wants. */
+function meetsExpectation(seen: Leaf | undefined, change: Change): boolean {
+  if (change.expect === "anything" || sameOrBothAbsent(seen, change.leaf)) return true;
+  if (change.expect === "absent") return seen === undefined;
+  return seen !== undefined && fingerprint(seen) === change.expect;
+}

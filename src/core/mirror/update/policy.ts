@@ -1,0 +1,387 @@
+import {
+  assert,
+  compareText,
+  type Digest,
+  fail,
+  fromHex,
+  isRegisterName,
+  limits,
+  ok,
+  type PublicKey,
+  type Result,
+} from "../../base/index.ts";
+import {
+  encode,
+  fields,
+  list,
+  natural,
+  publicKey,
+  type Shape,
+  text,
+  type Value,
+} from "../../codec/index.ts";
+import { isSoundKey, taggedDigest } from "../../crypto/index.ts";
+import { isSigningPattern, noRule, readRule } from "../threshold/signing-rules.ts";
+import { isPlainTreeName, parsePath, unsealedTreeName } from "../tree/path.ts";
+import type { PolicyRecord, UpdateRecord } from "./update.ts";
+
+/** Who may write which trees. It is part of the replicated state. */
+export interface Policy {
+  /** Grows by one with each change. */
+  readonly version: number;
+  readonly administrators: readonly PublicKey[];
+  /** In key order. */
+  readonly publishers: readonly Publisher[];
+}
+
+interface Publisher {
+  readonly key: PublicKey;
+  readonly name: string;
+  /**
+   * Names of trees, or prefixes that end in `*`; `TREE/PATH` for that path and everything below it. With `import:`
+   * before it, a pattern covers only content that writers saw at its source. With `ref:`, it covers names of registers.
+   */
+  readonly trees: readonly string[];
+  /** Updates that are accepted in one hour of order time; `undefined` for `limits.updatesPerHour`. */
+  readonly perHour?: number | undefined;
+  /** Order time at which the rights end, milliseconds. */
+  readonly untilMs?: number | undefined;
+  /** Signatures that each update needs, the publisher's own among them. */
+  readonly approval?: Approval | undefined;
+}
+
+/** Publishers who sign each other's updates: `needs` of the keys in `of`. */
+interface Approval {
+  readonly needs: number;
+  readonly of: readonly PublicKey[];
+}
+
+/** Rights that administrators give to publishers. An empty list of trees revokes all rights. */
+export interface Grant extends Omit<Publisher, "key" | "approval"> {
+  /** Each of them may publish. If `needs` is above 1, so many of them must sign each update. */
+  readonly publishers: readonly PublicKey[];
+  readonly needs: number;
+}
+
+/**
+ * Publishers by key, for each list of them: a policy may have thousands. Bound: weak: publishers by key, as long as the
+ * policy is in use.
+ */
+const indexes = new WeakMap<readonly Publisher[], ReadonlyMap<PublicKey, Publisher>>();
+
+function publisherOf({ publishers }: Policy, key: PublicKey): Publisher | undefined {
+  const known = indexes.get(publishers) ?? new Map(publishers.map((one) => [one.key, one]));
+  assert(known.size === publishers.length, "publishers have distinct keys");
+  indexes.set(publishers, known);
+  return known.get(key);
+}
+
+/** The publisher with a key, if its rights have not ended at an order time. */
+function publisherAt(policy: Policy, key: PublicKey, tsMs: number): Publisher | undefined {
+  const publisher = publisherOf(policy, key);
+  return tsMs < (publisher?.untilMs ?? Number.POSITIVE_INFINITY) ? publisher : undefined;
+}
+
+/** Number of updates of a publisher that are accepted in an hour. */
+export function quotaOf(policy: Policy, key: PublicKey): number {
+  return publisherOf(policy, key)?.perHour ?? limits.updatesPerHour;
+}
+
+/**
+ * Makes room for one more publisher in a map of counts by dropping those without any rights left. Over time there can
+ * be more publishers than a policy holds at once, and the map is stored in the state, whose decoder bounds its size.
+ */
+export function makeRoomFor(counted: Map<PublicKey, number>, { publishers }: Policy): void {
+  if (counted.size < limits.publishersMax) return;
+  const known = new Set(publishers.map(({ key }) => key));
+  for (const key of counted.keys()) if (!known.has(key)) counted.delete(key);
+  assert(counted.size < limits.publishersMax, "there is room for every publisher of the policy");
+}
+
+const importOnly = "import:";
+const registers = "ref:";
+
+/** Splits a pattern, without `import:`, into tree and path. */
+export function partsOf(pattern: string): {
+  readonly tree: string;
+  readonly path: string | undefined;
+} {
+  const name = pattern.startsWith(importOnly) ? pattern.slice(importOnly.length) : pattern;
+  const slash = name.indexOf("/");
+  return slash < 0
+    ? { tree: name, path: undefined }
+    : { tree: name.slice(0, slash), path: name.slice(slash + 1) };
+}
+
+/**
+ * Whether a pattern is valid: a tree's name, a prefix and `*`, or `TREE/PATH`; after `ref:`, a register's name or
+ * prefix.
+ */
+export function isTreePattern(pattern: string): boolean {
+  if (pattern.startsWith(registers)) {
+    const name = pattern.slice(registers.length);
+    return name === "*" || isRegisterName(name.replace(/\/?\*$/, ""));
+  }
+  const { tree, path } = partsOf(pattern);
+  if (path !== undefined) return isPlainTreeName(tree) && parsePath(path).ok;
+  return tree === "*" || isPlainTreeName(tree.endsWith("*") ? tree.slice(0, -1) : tree);
+}
+
+/** Whether a pattern covers a name: it is that name, or a prefix of it and `*`. */
+function covers(pattern: string, name: string): boolean {
+  return pattern.endsWith("*") ? name.startsWith(pattern.slice(0, -1)) : pattern === name;
+}
+
+/** Whether a pattern covers a tree. Whatever covers a tree covers sealed content for it. */
+export function treeCovers(pattern: string, tree: string): boolean {
+  return covers(pattern, tree) || covers(pattern, unsealedTreeName(tree));
+}
+
+/** Whether a key may write a register at an order time. */
+export function mayRegister(
+  policy: Policy,
+  { publisher, name }: { readonly publisher: PublicKey; readonly name: string },
+  tsMs: number,
+): boolean {
+  const patterns = publisherAt(policy, publisher, tsMs)?.trees ?? [];
+  const isCovering = (pattern: string): boolean =>
+    pattern.startsWith(registers) && covers(pattern.slice(registers.length), name);
+  return isRegisterName(name) && patterns.some(isCovering);
+}
+
+type Wish = Pick<UpdateRecord, "publisher" | "tree" | "source">;
+
+/** Paths of a record's tree that its publisher may write, given the record's source; `undefined` is the whole tree. */
+function granted(
+  policy: Policy,
+  { publisher, tree, source }: Wish,
+  tsMs: number,
+): readonly (string | undefined)[] {
+  const trees = publisherAt(policy, publisher, tsMs)?.trees ?? [];
+  // With a joint key, the writers publish what they signed.
+  if (trees.some((pattern) => readRule(pattern)?.tree === tree)) return [undefined];
+  return (
+    trees
+      .filter((pattern) => source !== undefined || !pattern.startsWith(importOnly))
+      .map(partsOf)
+      .filter((parts) => treeCovers(parts.tree, tree))
+      // A sealed tree has no parts: only who may write all of a tree may seal content for it.
+      .filter(({ path }) => path === undefined || unsealedTreeName(tree) === tree)
+      .map(({ path }) => path)
+  );
+}
+
+/** Whether the publisher of a record may write its tree, or a part of it, at an order time. */
+export function mayWrite(policy: Policy, record: Wish, tsMs: number): boolean {
+  return granted(policy, record, tsMs).length > 0;
+}
+
+/** The first of `paths` that the publisher of a record may not write; `undefined` if it may write all. */
+export function forbiddenPath(
+  policy: Policy,
+  record: Wish,
+  { tsMs, paths }: { readonly tsMs: number; readonly paths: Iterable<string> },
+): string | undefined {
+  const places = granted(policy, record, tsMs);
+  assert(places.length > 0, "the publisher may write a part of the tree");
+  if (places.includes(undefined)) return undefined;
+  const allowed = new Set(places);
+  const longest = Math.max(0, ...places.map((place) => place?.length ?? 0));
+  for (const path of paths) if (!isBelow(path, allowed, longest)) return path;
+  return undefined;
+}
+
+/** Whether `places` has a path or a directory on the way to it. `longest` is the length of the longest place. */
+function isBelow(path: string, places: ReadonlySet<string | undefined>, longest: number): boolean {
+  for (let end = path.indexOf("/"); end >= 0 && end <= longest; end = path.indexOf("/", end + 1))
+    if (places.has(path.slice(0, end))) return true;
+  return places.has(path);
+}
+
+/**
+ * Number of signatures that an update still needs. Signatures of publishers whose rights were revoked or have ended do
+ * not count.
+ */
+export function missingApprovals(
+  policy: Policy,
+  {
+    publisher,
+    approvedBy,
+  }: { readonly publisher: PublicKey; readonly approvedBy: ReadonlySet<PublicKey> },
+  tsMs: number,
+): number {
+  const approval = publisherOf(policy, publisher)?.approval;
+  if (approval === undefined) return 0;
+  assert(approval.of.includes(publisher), "a publisher signs its own updates");
+  const counts = (key: PublicKey): boolean =>
+    approvedBy.has(key) && publisherAt(policy, key, tsMs) !== undefined;
+  return Math.max(0, approval.needs - approval.of.filter(counts).length);
+}
+
+/** Whether the signature of `by` counts under an update of `publisher`. */
+export function mayApprove(
+  policy: Policy,
+  { publisher, by }: { readonly publisher: PublicKey; readonly by: PublicKey },
+  tsMs: number,
+): boolean {
+  const isNamed = publisherOf(policy, publisher)?.approval?.of.includes(by) === true;
+  return isNamed && publisherAt(policy, by, tsMs) !== undefined;
+}
+
+/**
+ * Adds a signature that {@link mayApprove} to those under an update. Grants change while updates wait: where the old
+ * signatures fill the room that the state has for them, those that no longer count are dropped.
+ */
+export function withApproval(
+  policy: Policy,
+  update: { readonly publisher: PublicKey; readonly approvedBy: ReadonlySet<PublicKey> },
+  { by, tsMs }: { readonly by: PublicKey; readonly tsMs: number },
+): ReadonlySet<PublicKey> {
+  const { publisher, approvedBy } = update;
+  const isFull = approvedBy.size > limits.approversMax;
+  const kept = [...approvedBy].filter(
+    (key) => key === publisher || !isFull || mayApprove(policy, { publisher, by: key }, tsMs),
+  );
+  assert(kept.length <= limits.approversMax, "an approver who has not signed leaves room");
+  assert(kept[0] === publisher, "an update's publisher stays its first signer");
+  return new Set([...kept, by]);
+}
+
+/**
+ * Applies a record with a verified signature, in networks where one administrator alone may grant. Faults:
+ * NOT_ADMINISTRATOR, STALE_POLICY, BAD_GRANT.
+ */
+export function changePolicy(policy: Policy, record: PolicyRecord): Result<Policy> {
+  if (!policy.administrators.includes(record.administrator)) {
+    return fail("NOT_ADMINISTRATOR", "the key is not an administrator's");
+  }
+  if (record.version !== policy.version) {
+    return fail(
+      "STALE_POLICY",
+      `the change is for version ${record.version} of the policy, which is at ${policy.version}`,
+    );
+  }
+  const { publisher, name, trees, perHour } = record;
+  return withGrant(policy, { publishers: [publisher], needs: 1, name, trees, perHour });
+}
+
+assert(limits.grantsMax <= limits.grantsTotalMax, "a policy has room for the longest grant");
+assert(
+  limits.approversMax ** 2 <= limits.approversTotalMax,
+  "a policy has room for the largest group",
+);
+
+/** Adds a key that the writers hold together. Until administrators say what it signs, that is nothing. */
+export function withJointKey(
+  policy: Policy,
+  { name, key }: Pick<Publisher, "name" | "key">,
+): Policy {
+  const others = policy.publishers.filter((one) => one.key !== key);
+  const publishers = [...others, { key, name, trees: [noRule] }];
+  publishers.sort((a, b) => compareText(a.key, b.key));
+  return { ...policy, version: policy.version + 1, publishers };
+}
+
+/**
+ * Replaces the rights of the publishers that a grant names. `isJoint`: whether the writers hold a key together; such a key
+ * gets rules for what it signs, and no other rights. Faults: BAD_GRANT.
+ */
+export function withGrant(
+  policy: Policy,
+  grant: Grant,
+  isJoint: (key: PublicKey) => boolean = () => false,
+): Result<Policy> {
+  const { publishers: keys, needs, name, trees, perHour, untilMs } = grant;
+  const [key] = keys;
+  const isRule = keys.length === 1 && key !== undefined && isJoint(key);
+  const fault = grantFault(grant, isRule ? isSigningPattern : isTreePattern);
+  if (fault !== undefined) return fail("BAD_GRANT", fault);
+  const others = policy.publishers.filter(({ key }) => !keys.includes(key));
+  const approval = needs > 1 ? { needs, of: keys } : undefined;
+  const now =
+    trees.length === 0 ? [] : keys.map((key) => ({ key, name, trees, perHour, untilMs, approval }));
+  const publishers = [...others, ...now];
+  if (publishers.length > limits.publishersMax) return fail("BAD_GRANT", "too many publishers");
+  if (publishers.reduce((sum, one) => sum + one.trees.length, 0) > limits.grantsTotalMax)
+    return fail("BAD_GRANT", "too many grants");
+  const approvers = publishers.reduce((sum, { approval: by }) => sum + (by?.of.length ?? 0), 0);
+  if (approvers > limits.approversTotalMax)
+    return fail("BAD_GRANT", "too many publishers who publish together");
+  publishers.sort((a, b) => compareText(a.key, b.key));
+  const areDistinct = publishers.every((one, i) => i === 0 || publishers[i - 1]?.key !== one.key);
+  assert(areDistinct, "a grant replaces the rights that its publishers had");
+  return ok({ ...policy, version: policy.version + 1, publishers });
+}
+
+function grantFault(
+  { publishers, needs, trees }: Grant,
+  isPattern: (pattern: string) => boolean,
+): string | undefined {
+  if (!trees.every(isPattern))
+    return "a grant names a tree, a prefix and *, or a tree and a path in it";
+  if (!publishers.every(isSoundKey))
+    return "a publisher's key is of small order and proves nothing";
+  if (needs > 1 && trees.some((pattern) => pattern.startsWith(registers)))
+    return "a register is written by one key alone: grant ref: without --needs";
+  const isPossible = needs >= 1 && needs <= publishers.length;
+  return isPossible && new Set(publishers).size === publishers.length
+    ? undefined
+    : `${needs} of ${publishers.length} publishers can never sign together`;
+}
+
+export function policyValue(policy: Policy): Value {
+  return [
+    policy.version,
+    policy.administrators.map(fromHex),
+    policy.publishers.map(publisherValue),
+  ];
+}
+
+/** Omits absent fields at the end, so that policies without the newer fields keep their encoding. */
+function publisherValue({ key, name, trees, perHour, untilMs, approval }: Publisher): Value {
+  assert(
+    approval === undefined || approval.needs <= approval.of.length,
+    "enough publishers can sign together",
+  );
+  const approved = approval && [approval.needs, approval.of.map(fromHex)];
+  const more: Value[] = [perHour ?? null, untilMs ?? null, approved ?? null];
+  while (more.at(-1) === null) more.pop();
+  return [fromHex(key), name, trees, ...more];
+}
+
+const approvalShape: Shape<Approval> = (value, what) => {
+  const [needs, of] = fields(2)(value, what);
+  return {
+    needs: natural(limits.approversMax)(needs, `${what}.needs`),
+    of: list(publicKey, limits.approversMax)(of, `${what}.of`),
+  };
+};
+
+const publisherShape: Shape<Publisher> = (value, what) => {
+  const [key, name, trees, perHour = null, untilMs = null, approval = null] = fields(3, 3)(
+    value,
+    what,
+  );
+  return {
+    key: publicKey(key, `${what}.key`),
+    name: text(limits.treeNameBytesMax)(name, `${what}.name`),
+    trees: list(text(limits.grantBytesMax), limits.grantsMax)(trees, `${what}.trees`),
+    ...(perHour === null ? {} : { perHour: natural()(perHour, `${what}.perHour`) }),
+    ...(untilMs === null ? {} : { untilMs: natural()(untilMs, `${what}.untilMs`) }),
+    ...(approval === null ? {} : { approval: approvalShape(approval, `${what}.approval`) }),
+  };
+};
+
+export const policyStateShape: Shape<Policy> = (value, what) => {
+  const [version, administrators, publishers] = fields(3)(value, what);
+  return {
+    version: natural()(version, `${what}.version`),
+    administrators: list(publicKey, limits.grantsMax)(administrators, `${what}.administrators`),
+    publishers: list(publisherShape, limits.publishersMax)(publishers, `${what}.publishers`),
+  };
+};
+
+/** Digest of a policy, as a state names it. */
+export function policyDigest(policy: Policy): Digest {
+  return taggedDigest("policy", encode(policyValue(policy)));
+}

@@ -1,0 +1,343 @@
+import {
+  assert,
+  type Digest,
+  fail,
+  fromHex,
+  isDigest,
+  limits,
+  ok,
+  type PublicKey,
+  type Result,
+  toHex,
+} from "../../base/index.ts";
+import {
+  bytes,
+  digest,
+  encode,
+  exactBytes,
+  fields,
+  list,
+  natural,
+  optional,
+  publicKey,
+  read,
+  type Shape,
+  text,
+} from "../../codec/index.ts";
+import { type Signer, signingBytes, type Verifier } from "../../crypto/index.ts";
+import { bodyOf, readSigned, type Signed, signBody } from "./signed.ts";
+
+/** Kinds of ordered messages, as segments name them. */
+export const messageKinds = {
+  /** Opaque bytes of the totally ordered broadcast. */
+  application: 0,
+  /** A publisher's {@link UpdateRecord}. */
+  update: 1,
+  /** The block's author holds every byte of some updates. */
+  held: 2,
+  /** An administrator's {@link PolicyRecord}. */
+  policy: 3,
+  /** A signed opinion of the block's author on another writer. */
+  opinion: 4,
+  /** Proof of misbehaviour, of a writer or of a reader. */
+  evidence: 5,
+  /** An administrator's {@link PardonRecord}. */
+  pardon: 6,
+  /** A group with the same past. Its publishers' records count here from now on. */
+  origin: 7,
+  /** A client's {@link AppendRecord}: messages of the broadcast that are ordered exactly once. */
+  append: 8,
+  /** A change that only administrators may make, with some of their signatures: see {@link SignedChange}. */
+  change: 9,
+  /** Keys of the block's author for the next epoch. */
+  freshKeys: 10,
+  /** A host that will join the writers has all data that it needs. */
+  ready: 11,
+  /** The block's author has erased its keys of the last epoch. */
+  erased: 12,
+  /** Only advances order time, so that an epoch whose time is up can end. */
+  timeUp: 13,
+  /** The block's author has all data of earlier epochs. Names the snapshot of the state with which this one began. */
+  transferred: 14,
+  /** Another publisher's signature under an update that several publish together: see {@link Approval}. */
+  approval: 15,
+  /** What a writer says about its share in the key of an embargo: see {@link ShareWord}. */
+  share: 16,
+  /** What a writer says about its share in a joint key: see {@link JointWord}. */
+  joint: 17,
+  /** The keys to which shares for a writer are encrypted: see {@link ShareKeys}. From protocol version 2 on. */
+  shareKeys: 18,
+} as const;
+
+const kindNumbers = Object.values(messageKinds);
+assert(new Set(kindNumbers).size === kindNumbers.length, "no two kinds share a number");
+assert(Math.max(...kindNumbers) <= 255, "a segment has one byte for its kind");
+
+/** Names a change list by digest and length. */
+export interface ChangesRef {
+  readonly digest: Digest;
+  readonly bytes: number;
+}
+
+/** A publisher's signed announcement of one change list. The list itself never travels in blocks. */
+export interface UpdateRecord {
+  readonly group: Digest;
+  readonly publisher: PublicKey;
+  readonly tree: string;
+  readonly changes: ChangesRef;
+  /** 16 random bytes, hexadecimal. They make updates with equal change lists distinct. */
+  readonly nonce: string;
+  /** Where the content comes from, if writers have to check it there before they say `held`. */
+  readonly source?: UpdateSource;
+  /** Encoded `EmbargoTerms`, if the update brings sealed content, or changes when it opens. */
+  readonly embargo?: Uint8Array;
+}
+
+/** An external archive that a tree follows. Execution only counts `held` messages; hosts know the kinds of sources. */
+export interface UpdateSource {
+  readonly kind: string;
+  readonly url: string;
+  /** Number of writers that must have seen the same content. Fewer than a quorum are never enough. */
+  readonly observers: number;
+}
+
+const sourceShape: Shape<UpdateSource> = (value, what) => {
+  const [kind, url, observers] = fields(3)(value, what);
+  return {
+    kind: text(limits.sourceKindBytesMax)(kind, `${what}.kind`),
+    url: text(limits.sourceUrlBytesMax)(url, `${what}.url`),
+    observers: natural(limits.committeeWritersMax)(observers, `${what}.observers`),
+  };
+};
+
+/** An update with its publisher's signature. */
+export type SignedUpdate = Signed<UpdateRecord>;
+
+const updateShape: Shape<UpdateRecord> = (value, what) => {
+  const [group, publisher, tree, changes, length, nonce, from, embargo] = fields(7, 1)(value, what);
+  const source = optional(sourceShape)(from, `${what}.source`);
+  return {
+    group: digest(group, `${what}.group`),
+    publisher: publicKey(publisher, `${what}.publisher`),
+    tree: text(limits.treeNameBytesMax)(tree, `${what}.tree`),
+    changes: {
+      digest: digest(changes, `${what}.changes`),
+      bytes: natural(limits.changeListBytesMax)(length, `${what}.bytes`),
+    },
+    nonce: toHex(exactBytes(16)(nonce, `${what}.nonce`)),
+    ...(source ? { source } : {}),
+    ...(embargo === undefined
+      ? {}
+      : { embargo: bytes(limits.messageBytesMax / 2)(embargo, `${what}.embargo`) }),
+  };
+};
+
+/** The bytes of a record, without its signature. */
+export function updateBody(record: UpdateRecord): Uint8Array {
+  const { source, embargo } = record;
+  assert(record.nonce.length === 32, "the nonce of an update has 16 bytes");
+  return encode([
+    fromHex(record.group),
+    fromHex(record.publisher),
+    record.tree,
+    fromHex(record.changes.digest),
+    record.changes.bytes,
+    fromHex(record.nonce),
+    source === undefined ? null : [source.kind, source.url, source.observers],
+    ...(embargo === undefined ? [] : [embargo]),
+  ]);
+}
+
+/** Signs an update with a publisher's key. */
+export function signUpdate(record: UpdateRecord, signer: Signer): SignedUpdate {
+  return signBody("update", { record, body: updateBody(record), signer });
+}
+
+/**
+ * Reads and verifies an update. `groups` are the groups whose records count; `undefined` if execution has accepted the
+ * record before. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE.
+ */
+export function readUpdate(
+  wire: Uint8Array,
+  groups: ReadonlySet<Digest> | undefined,
+  verifier: Verifier,
+): Result<SignedUpdate> {
+  return readSigned(wire, {
+    kind: "update",
+    shape: updateShape,
+    groups,
+    verifier,
+    by: (record) => record.publisher,
+  });
+}
+
+/** Kind of the source of an update that the writers signed: its address is the update whose files they signed. */
+export const signedSource = "signs";
+
+/** The update whose files the writers signed with this one, if it is such a one. */
+export function signedIn({ source }: Pick<UpdateRecord, "source">): Digest | undefined {
+  return source?.kind === signedSource && isDigest(source.url) ? source.url : undefined;
+}
+
+/** Reads an accepted update, whose signature was verified then. */
+export function updateOf(wire: Uint8Array): UpdateRecord | undefined {
+  const record = bodyOf(wire, "update", updateShape);
+  return record.ok ? record.value : undefined;
+}
+
+/** Grants or revokes a publisher's right to write trees. */
+export interface PolicyRecord {
+  readonly group: Digest;
+  readonly administrator: PublicKey;
+  /** The policy version that this record replaces. A stale one is refused, so records cannot be replayed. */
+  readonly version: number;
+  readonly publisher: PublicKey;
+  readonly name: string;
+  /** Names of trees, or prefixes that end in `*`. An empty list revokes all rights. */
+  readonly trees: readonly string[];
+  /** Updates of the publisher that are accepted in an hour; `undefined` for `limits.updatesPerHour`. */
+  readonly perHour?: number | undefined;
+}
+
+export type SignedPolicy = Signed<PolicyRecord>;
+
+const policyShape: Shape<PolicyRecord> = (value, what) => {
+  const [group, administrator, version, publisher, name, trees, perHour] = fields(6, 1)(
+    value,
+    what,
+  );
+  return {
+    group: digest(group, `${what}.group`),
+    administrator: publicKey(administrator, `${what}.administrator`),
+    version: natural()(version, `${what}.version`),
+    publisher: publicKey(publisher, `${what}.publisher`),
+    name: text(limits.treeNameBytesMax)(name, `${what}.name`),
+    trees: list(text(limits.grantBytesMax), limits.grantsMax)(trees, `${what}.trees`),
+    ...(perHour === undefined ? {} : { perHour: natural()(perHour, `${what}.perHour`) }),
+  };
+};
+
+/** Signs a policy change with an administrator's key. */
+export function signPolicy(record: PolicyRecord, signer: Signer): SignedPolicy {
+  const body = encode([
+    fromHex(record.group),
+    fromHex(record.administrator),
+    record.version,
+    fromHex(record.publisher),
+    record.name,
+    record.trees,
+    ...(record.perHour === undefined ? [] : [record.perHour]),
+  ]);
+  return signBody("policy-change", { record, body, signer });
+}
+
+/** Reads and verifies a policy change. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE. */
+export function readPolicy(
+  wire: Uint8Array,
+  group: Digest,
+  verifier: Verifier,
+): Result<SignedPolicy> {
+  return readSigned(wire, {
+    kind: "policy-change",
+    shape: policyShape,
+    groups: new Set([group]),
+    verifier,
+    by: (record) => record.administrator,
+  });
+}
+
+/** Lets a convicted host take part again. The proofs against it remain, but no longer count. */
+export interface PardonRecord {
+  readonly group: Digest;
+  readonly administrator: PublicKey;
+  readonly culprit: PublicKey;
+  /** The last proof against it, so that a pardon cannot be kept for later misdeeds. */
+  readonly evidence: Digest;
+  readonly reason: string;
+}
+
+export type SignedPardon = Signed<PardonRecord>;
+
+const pardonShape: Shape<PardonRecord> = (value, what) => {
+  const [group, administrator, culprit, evidence, reason] = fields(5)(value, what);
+  return {
+    group: digest(group, `${what}.group`),
+    administrator: publicKey(administrator, `${what}.administrator`),
+    culprit: publicKey(culprit, `${what}.culprit`),
+    evidence: digest(evidence, `${what}.evidence`),
+    reason: text(limits.reasonBytesMax)(reason, `${what}.reason`),
+  };
+};
+
+/** Signs a pardon with an administrator's key. */
+export function signPardon(record: PardonRecord, signer: Signer): SignedPardon {
+  const { group, administrator, culprit, evidence, reason } = record;
+  const body = encode([...[group, administrator, culprit, evidence].map(fromHex), reason]);
+  return signBody("pardon", { record, body, signer });
+}
+
+/** Reads and verifies a pardon. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE. */
+export function readPardon(
+  wire: Uint8Array,
+  group: Digest,
+  verifier: Verifier,
+): Result<SignedPardon> {
+  return readSigned(wire, {
+    kind: "pardon",
+    shape: pardonShape,
+    groups: new Set([group]),
+    verifier,
+    by: (record) => record.administrator,
+  });
+}
+
+/** Updates that one message can name. */
+const heldMax = 1024;
+assert(heldMax * 34 + 8 <= limits.messageBytesMax, "a message has room for the most updates");
+
+const heldShape: Shape<readonly Digest[]> = list(digest, heldMax);
+
+/** The message by which a writer says that it holds every byte of some updates. */
+export function encodeHeld(ids: readonly Digest[]): Uint8Array {
+  assert(ids.length > 0 && ids.length <= heldMax, "a message names 1 to 1024 updates");
+  return encode(ids.map(fromHex));
+}
+
+/** Reads {@link encodeHeld}. Faults: MALFORMED_*. */
+export function readHeld(wire: Uint8Array): Result<readonly Digest[]> {
+  return read(wire, heldShape, "held");
+}
+
+/** A publisher's signature under the update of another one. */
+export interface Approval {
+  readonly update: Digest;
+  readonly by: PublicKey;
+}
+
+/** Signs the update of another publisher. */
+export function signApproval(update: Digest, signer: Signer): Uint8Array {
+  const signature = signer.sign(signingBytes("approval", update));
+  assert(signature.length === 64, "an Ed25519 signature has 64 bytes");
+  return encode([fromHex(update), fromHex(signer.publicKey), signature]);
+}
+
+/** Reads and verifies an approval by any key; the policy says whose counts. Faults: MALFORMED_*, BAD_SIGNATURE. */
+export function readApproval(wire: Uint8Array, verifier: Verifier): Result<Approval> {
+  const said = read(
+    wire,
+    (value, what) => {
+      const [update, by, signature] = fields(3)(value, what);
+      return {
+        update: digest(update, `${what}.update`),
+        by: publicKey(by, `${what}.by`),
+        signature: exactBytes(64)(signature, `${what}.signature`),
+      };
+    },
+    "approval",
+  );
+  if (!said.ok) return said;
+  const { update, by, signature } = said.value;
+  return verifier.verify(by, signingBytes("approval", update), signature)
+    ? ok({ update, by })
+    : fail("BAD_SIGNATURE", "the approval is not signed by its key");
+}

@@ -1,0 +1,44 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Auditor } from "../../../src/app/host/accountability/auditor.ts";
+import { Challenger } from "../../../src/app/host/accountability/challenger.ts";
+import { serveFor } from "../../support/http/local-server.ts";
+
+const slow = {
+  "a mirror that never answers": { isFound: true },
+  "a name server that never answers": { isFound: false },
+};
+
+for (const [name, { isFound }] of Object.entries(slow))
+  test(`a stopping auditor neither waits for ${name} nor blames the mirror`, async (t) => {
+    let begin: () => void = () => undefined;
+    const begun = new Promise<void>((resolve) => {
+      begin = resolve;
+    });
+    const url = await serveFor(t, () => begin());
+    const due = [{ key: "mirror", url }];
+    const parts = {
+      neighbours: {
+        roll: { due: () => due.pop(), saw: assert.fail, forget: assert.fail },
+        mayReach: () => {
+          if (isFound) return Promise.resolve(true);
+          begin();
+          return new Promise(() => undefined);
+        },
+      },
+      archive: { isConvicted: () => false },
+      writer: { push: () => assert.fail() },
+      nodeKey: { publicKey: "writer" },
+      network: { writers: [] },
+      log: { warn: assert.fail },
+    };
+    const challenger = new Challenger(parts as never);
+    const auditor = new Auditor({ ...parts, challenger } as never);
+    const end = new AbortController();
+    auditor.start(end.signal);
+    await begun;
+    const startedMs = performance.now();
+    end.abort();
+    await auditor.stop();
+    assert.ok(performance.now() - startedMs < 1000);
+  });

@@ -1,0 +1,60 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { every, type Service, Supervisor } from "../../../src/app/shared/async/supervisor.ts";
+
+/** Services that write down what happens to them. The one with the index `bad` cannot start. */
+function group(size: number, bad?: number) {
+  const seen: string[] = [];
+  const supervisor = new Supervisor();
+  for (let i = 0; i < size; i++) {
+    const service: Service = {
+      start: async (signal) => {
+        signal.addEventListener("abort", () => seen.push(`end ${i}`));
+        await new Promise(setImmediate);
+        seen.push(`start ${i}`);
+        if (i === bad) throw new Error(`no ${i}`);
+      },
+      stop: () => seen.push(`stop ${i}`),
+    };
+    supervisor.add(service);
+  }
+  return { seen, supervisor };
+}
+
+test("services start one after the other, and stop in reverse order once all were told to end", async () => {
+  const { seen, supervisor } = group(3);
+  await supervisor.start();
+  assert.deepEqual(seen.splice(0), ["start 0", "start 1", "start 2"]);
+  await supervisor.stop();
+  assert.deepEqual(seen, ["end 0", "end 1", "end 2", "stop 2", "stop 1", "stop 0"]);
+  await supervisor.stop();
+  assert.equal(seen.length, 6, "nothing stops twice");
+});
+
+test("whichever service cannot start, it and those before it stop, and none after it starts", async () => {
+  for (let bad = 0; bad < 4; bad++) {
+    const { seen, supervisor } = group(4, bad);
+    await assert.rejects(supervisor.start(), new RegExp(`no ${bad}`));
+    const tried = Array.from({ length: bad + 1 }, (_, i) => i);
+    assert.deepEqual(seen, [
+      ...tried.map((i) => `start ${i}`),
+      ...tried.map((i) => `end ${i}`),
+      ...tried.reverse().map((i) => `stop ${i}`),
+    ]);
+  }
+});
+
+test("repeated work never runs twice at a time, and ends with its signal", async () => {
+  const end = new AbortController();
+  // The work of a host does not keep its process alive.
+  const alive = setInterval(() => undefined, 1000);
+  let [running, most, count] = [0, 0, 0];
+  await every(1, end.signal, async () => {
+    most = Math.max(most, ++running);
+    await new Promise((done) => setTimeout(done, 5));
+    running--;
+    if (++count === 3) end.abort();
+  });
+  clearInterval(alive);
+  assert.deepEqual([most, count], [1, 3]);
+});

@@ -1,0 +1,217 @@
+import assert from "node:assert/strict";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { after, afterEach, before, describe, test } from "node:test";
+import { Appender, appendMessages, tailMessages } from "../../../src/app/client/broadcast/index.ts";
+import { readAppend } from "../../../src/core/mirror/index.ts";
+import { newKey } from "../../../src/io/files/index.ts";
+import { startTestNetwork, type TestNetwork } from "../../../testing/network/index.ts";
+import { type Answers, JsonServers, Refusal } from "../../support/http/json-servers.ts";
+import { castOf } from "../../support/mirror/evidence-cast.ts";
+
+const { network, verifier, signer } = castOf();
+const servers = new JsonServers();
+afterEach(() => servers.close());
+
+describe("an appender with one lying writer of four", () => {
+  const once = "/.smalti/v1/log/once";
+  const client = signer("client");
+
+  /** Appends two messages, through the liar first. Returns the indices that the client was told, and the real order. */
+  async function append(
+    lie: (path: string, order: readonly string[]) => unknown,
+  ): Promise<{ readonly told: readonly number[]; readonly order: readonly string[] }> {
+    const order: string[] = [];
+    const records = new Map<string, string>();
+    const honest: Answers = ({ url, body }) => {
+      if (!url.startsWith(once)) return {};
+      const read = readAppend(body, network.group, verifier);
+      const path = read.ok ? `${once}/${client.publicKey}/${read.value.record.sequence}` : url;
+      if (read.ok && !order.includes(path)) {
+        order.push(path);
+        records.set(path, read.value.id);
+      }
+      const index = order.indexOf(path);
+      return index < 0 ? undefined : { index, count: 1, record: records.get(path) };
+    };
+    const liar: Answers = ({ url }) => (url.startsWith(once) ? lie(url, order) : {});
+    const writers = await Promise.all(
+      [liar, honest, honest, honest].map((one) => servers.serve(one)),
+    );
+    const appender = new Appender({ writers, group: network.group, signer: client, sequence: 0 });
+    const places = await appender.append([Buffer.alloc(40_000), Buffer.alloc(40_000)]);
+    return { told: places.map(({ index }) => index), order };
+  }
+  const both = {
+    told: [0, 1],
+    order: [0, 1].map((sequence) => `${once}/${client.publicKey}/${sequence}`),
+  };
+
+  test("a refusal by the liar alone is not final", async () => {
+    assert.deepEqual(await append(() => new Refusal("OLD_SEQUENCE")), both);
+  });
+
+  test("a false acknowledgement by the liar loses no message", async () => {
+    assert.deepEqual(await append(() => ({ index: 0, count: 1 })), both);
+  });
+
+  test("a call that failed goes on under its numbers, and equal messages later are new", async () => {
+    const taken = new Map<number, string>();
+    let isRefusing = true;
+    const writer = await servers.serve(({ url, body }) => {
+      const read = readAppend(body, network.group, verifier);
+      if (!read.ok) return url.startsWith(once) ? undefined : {};
+      const { sequence, data } = read.value.record;
+      if (isRefusing && data.length === 40_001) return new Refusal("WRONG_GROUP");
+      if (!taken.has(sequence)) taken.set(sequence, read.value.id);
+      return { index: sequence, count: 1, record: taken.get(sequence) };
+    });
+    const appender = new Appender({
+      ...{ writers: [writer], group: network.group, signer: client, sequence: 0 },
+    });
+    const call = [Buffer.alloc(40_000), Buffer.alloc(40_001), Buffer.alloc(40_000)];
+    const indexes = async (
+      messages: readonly Uint8Array[],
+      options?: { readonly repeats: unknown },
+    ): Promise<number[]> => (await appender.append(messages, options)).map(({ index }) => index);
+    const failure: unknown = await appender.append(call).catch((error: unknown) => error);
+    assert.equal((failure as { code?: string }).code, "WRONG_GROUP");
+    assert.equal(appender.sequence, 1);
+    isRefusing = false;
+    assert.deepEqual(await indexes([Buffer.from("other")]), [2]);
+    assert.deepEqual(await indexes(call, { repeats: failure }), [0, 1, 3]);
+    assert.deepEqual(await indexes(call), [4, 5, 6]);
+    isRefusing = true;
+    await assert.rejects(appender.append(call), { code: "WRONG_GROUP" });
+    isRefusing = false;
+    assert.deepEqual(await indexes(call), [7, 8, 9], "the next call repeats it by itself");
+    assert.equal(appender.sequence, 10);
+  });
+
+  test("a refusal by more writers than may lie is final", async () => {
+    const writers = await Promise.all(
+      [1, 2, 3, 4].map(() =>
+        servers.serve(({ url }) => url === once && new Refusal("OLD_SEQUENCE")),
+      ),
+    );
+    const appender = new Appender({ writers, group: network.group, signer: client });
+    await assert.rejects(appender.append([Buffer.from("m")]), { code: "OLD_SEQUENCE" });
+  });
+});
+
+describe("an appender and real hosts", () => {
+  let net: TestNetwork;
+  before(async () => {
+    net = await startTestNetwork({ readers: 0 });
+  });
+  after(() => net.close());
+
+  type Options = Partial<ConstructorParameters<typeof Appender>[0]>;
+  const appenderOf = (options: Options = {}): Appender => {
+    const { group } = net.trust.network;
+    return new Appender({ writers: net.writers, group, signer: newKey().signer, ...options });
+  };
+
+  /** Returns the message at an index. */
+  async function messageAt(index: number): Promise<string> {
+    for await (const { bytes } of tailMessages(net.writers[0] ?? "", index))
+      return Buffer.from(bytes).toString();
+    return "";
+  }
+
+  /** Appends a text. Returns what is at the place that was acknowledged. */
+  async function appended(appender: Appender, text: string): Promise<string> {
+    const [place] = await appender.append([Buffer.from(text)]);
+    return messageAt(place?.index ?? -1);
+  }
+
+  test("overlapping calls keep their messages, in the order of the calls", async () => {
+    const appender = appenderOf();
+    const long = Array.from({ length: 5 }, () => Buffer.alloc(40_000));
+    const first = appender.append(long);
+    const texts = ["A", "B", "C", "D", "E"];
+    const places = await Promise.all(texts.map((text) => appender.append([Buffer.from(text)])));
+    const indexes = places.map(([place]) => place?.index ?? -1);
+    assert.deepEqual(await Promise.all(indexes.map(messageAt)), texts);
+    const last = (await first).at(-1)?.index ?? 0;
+    assert.deepEqual(
+      indexes,
+      texts.map((_, i) => last + 1 + i),
+    );
+  });
+
+  test("a key that was used before goes on after its last number", async () => {
+    const { signer } = newKey();
+    for (const text of ["first run", "second run"])
+      assert.equal(await appended(appenderOf({ signer }), text), text);
+  });
+
+  test("a number with other messages is refused, and the same messages are acknowledged again", async () => {
+    const { signer } = newKey();
+    const at = async (text: string) =>
+      appenderOf({ signer, sequence: 5 }).append([Buffer.from(text)]);
+    const first = await at("five");
+    assert.deepEqual(await at("five"), first);
+    await assert.rejects(at("not five"), { code: "SEQUENCE_USED" });
+  });
+
+  test("hosts that do not name the record are believed for the messages that they show", async () => {
+    const servers = await Promise.all(net.writers.map(withoutRecords));
+    try {
+      const { signer } = newKey();
+      const writers = servers.map(({ url }) => url);
+      assert.equal(await appended(appenderOf({ signer, writers, sequence: 0 }), "old"), "old");
+      const again = appenderOf({ signer, writers, sequence: 0 });
+      await assert.rejects(again.append([Buffer.from("new")]), { code: "SEQUENCE_USED" });
+    } finally {
+      for (const { close } of servers) close();
+    }
+  });
+
+  test("a message that is too long is refused before any other is sent", async () => {
+    const ordered = async (): Promise<number> => {
+      const answer = await fetch(`${net.writers[0]}/.smalti/status.json`);
+      return ((await answer.json()) as { messages: number }).messages;
+    };
+    const before = await ordered();
+    const long = [Buffer.from("short"), Buffer.alloc(65_537)];
+    const refused = { code: "MESSAGE_TOO_LONG", message: /message 2 of 2 has 65537 bytes/ };
+    await assert.rejects(appendMessages(net.writers[0] ?? "", long), refused);
+    await assert.rejects(appenderOf().append(long), refused);
+    assert.equal(await ordered(), before);
+    await appendMessages(net.writers[0] ?? "", [Buffer.alloc(65_536)]);
+    await appenderOf().append([Buffer.alloc(65_280)]);
+    await assert.rejects(appenderOf().append([Buffer.alloc(65_281)]), { code: "MESSAGE_TOO_LONG" });
+    for (const wrong of [["text"], [5], Buffer.from("ab"), "text"] as never[]) {
+      await assert.rejects(appendMessages(net.writers[0] ?? "", wrong), { code: "NOT_BYTES" });
+      await assert.rejects(appenderOf().append(wrong), { code: "NOT_BYTES" });
+    }
+  });
+});
+
+/** Opens a proxy before a host that answers like one of release 0.2: without the record of a number. */
+async function withoutRecords(host: string): Promise<{ readonly url: string; close(): void }> {
+  const server = createServer(async (request, response) => {
+    const pieces: Buffer[] = [];
+    for await (const piece of request) pieces.push(piece as Buffer);
+    const isPost = request.method === "POST";
+    const headers = { "content-type": "application/octet-stream" };
+    const how = isPost ? { method: "POST", headers, body: Buffer.concat(pieces) } : {};
+    const answer = await fetch(`${host}${request.url}`, how);
+    response.statusCode = answer.status;
+    if (request.url?.includes("/log/once") === true) {
+      const { record: _, ...said } = (await answer.json()) as Record<string, unknown>;
+      return void response.end(JSON.stringify(said));
+    }
+    for await (const piece of answer.body ?? []) response.write(piece);
+    response.end();
+  });
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+  return {
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    close: () => {
+      server.closeAllConnections();
+      server.close();
+    },
+  };
+}

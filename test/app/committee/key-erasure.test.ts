@@ -1,0 +1,89 @@
+import assert from "node:assert/strict";
+import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { eraseUnneededKeys, savedShares } from "../../../src/app/host/committee/index.ts";
+import { saveShare } from "../../../src/app/host/committee/saved-shares.ts";
+import { defined } from "../../../src/core/base/index.ts";
+import { sha256Text } from "../../../src/core/crypto/index.ts";
+import { JointWorld, timeUp, Writer } from "../../support/mirror/threshold-world.ts";
+
+const yearMs = 365 * 86_400_000;
+
+/** A network with a key, just after its first epoch, and the key directory of its first writer. */
+async function afterEpoch(t: TestContext, change = (world: JointWorld) => world.writers) {
+  const world = new JointWorld(4);
+  world.change({ kind: "joint-key", name: "k" });
+  world.talk();
+  const writer = defined(world.writers[0], "writer");
+  const [share] = world.sharesOf(writer, "k");
+  world.follow(change(world));
+  const keysDirectory = await mkdtemp(join(tmpdir(), "smalti-erasure-"));
+  t.after(() => rm(keysDirectory, { recursive: true }));
+  for (const [i, { publicKey, seed }] of [...writer.keys.values()].entries()) {
+    const name =
+      i === 0 ? "block.json" : `epoch-${world.network.group.slice(0, 16)}-${i}-block.json`;
+    const content = {
+      version: 1,
+      role: "block",
+      publicKey,
+      seed: Buffer.from(seed).toString("hex"),
+    };
+    await writeFile(join(keysDirectory, name), JSON.stringify(content), { mode: 0o600 });
+  }
+  const state = { get: (key: string) => world.get(key), flushed: async () => undefined };
+  const erase = async (network = world.network) => {
+    const owner = { network, role: world, store: { state }, nodeKey: writer.node, keysDirectory };
+    const { isKeeping } = await eraseUnneededKeys(owner as never);
+    const hasOldKey = (await readdir(keysDirectory)).includes("block.json");
+    const shares = [...(await savedShares(keysDirectory)).values()].map((one) => one.share);
+    return { isKeeping, hasOldKey, shares };
+  };
+  return { world, share, erase, keysDirectory };
+}
+
+test("a writer keeps its old block key until the key is reshared, and its share until that is confirmed", async (t) => {
+  const { world, share, erase } = await afterEpoch(t);
+  world.nowMs += yearMs;
+  world.order(timeUp);
+  assert.deepEqual(await erase(), { isKeeping: true, hasOldKey: true, shares: [share] });
+  const away = defined(world.writers[3], "writer");
+  away.lie = () => undefined;
+  world.talk();
+  assert.deepEqual(await erase(), { isKeeping: false, hasOldKey: false, shares: [share] });
+  away.lie = (word) => word;
+  world.talk();
+  assert.deepEqual((await erase()).shares, []);
+});
+
+test("a key that a refounding has lost keeps no epoch open, and its share is saved", async (t) => {
+  const { world, share, erase } = await afterEpoch(t, ({ writers, network }) => [
+    ...writers.slice(0, 2),
+    ...["e", "f"].map((name) => new Writer(name, () => network.group)),
+  ]);
+  assert.ok(
+    (await erase()).isKeeping,
+    "in an ordinary epoch change, the writers that left still reshare",
+  );
+  const parent = defined(world.network.parent, "parent");
+  const refounded = { timeMs: 0, document: sha256Text(""), signers: [] };
+  const network = { ...world.network, parent: { ...parent, at: { ...parent.at, refounded } } };
+  assert.deepEqual(await erase(network), { isKeeping: false, hasOldKey: false, shares: [share] });
+});
+
+test("a host that executes its history again keeps the shares of later epochs and groups", async (t) => {
+  const { world, erase, keysDirectory } = await afterEpoch(t);
+  world.talk();
+  const { group } = world.network;
+  const saved = [
+    { group, epoch: 1, share: 1n },
+    { group, epoch: 2, share: 2n },
+    { group: sha256Text("after a split"), epoch: 1, share: 3n },
+  ];
+  for (const one of saved)
+    await saveShare(keysDirectory, sha256Text(`${one.share}`), { ...one, place: 1 });
+  await writeFile(join(keysDirectory, `${sha256Text("")}.share.7.tmp`), "left by a crash");
+  assert.deepEqual((await erase()).shares.toSorted(), [2n, 3n]);
+  assert.ok(!(await readdir(keysDirectory)).some((name) => name.endsWith(".tmp")));
+});

@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Completion } from "../../../src/app/host/content/completion.ts";
+import { Errands } from "../../../src/app/host/content/index.ts";
+import { Signal } from "../../../src/app/shared/async/index.ts";
+import { bigEndian } from "../../../src/core/base/index.ts";
+import { stateKeys } from "../../../src/core/mirror/index.ts";
+
+test("a host that joined by snapshot pauses while no source has a file", async (t) => {
+  // The pause must not run out, however long this process waits for a processor.
+  t.mock.method(performance, "now", () => 0);
+  const errors: string[] = [];
+  const log = { error: ({ reason }: { reason: string }) => void errors.push(reason) };
+  const news = new Signal();
+  const errands = new Errands({ news, log, fatal: assert.fail } as never);
+  let rounds = 0;
+  let ended: Promise<void> = Promise.resolve();
+  const completion = new Completion({
+    state: { get: (key: string) => (key === stateKeys.begun ? bigEndian(5, 6) : undefined) },
+    archive: { height: () => ({}) },
+    fetcher: { isStopped: false },
+    newest: () => 5,
+    wholeTrees: async () => {
+      rounds++;
+      return 1;
+    },
+    untilDone: (what: string, work: () => Promise<void>) => {
+      ended = errands.run(what, work);
+      return ended;
+    },
+  } as never);
+  completion.goOn();
+  for (let i = 0; i < 50; i++) {
+    await new Promise((done) => setImmediate(done));
+    news.notify();
+  }
+  news.close();
+  await ended;
+  assert.equal(rounds, 1);
+  assert.match(errors.join(), /no host has 1 files of height 5/);
+});

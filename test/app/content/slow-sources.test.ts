@@ -1,0 +1,322 @@
+import assert from "node:assert/strict";
+import { createServer, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { json } from "node:stream/consumers";
+import { describe, type TestContext, test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { SimBlobStore } from "../../../sim/index.ts";
+import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
+import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
+import { sideBySide } from "../../../src/app/host/content/side-by-side.ts";
+import { bulkHead } from "../../../src/app/shared/http/index.ts";
+import type { Digest } from "../../../src/core/base/index.ts";
+import { bytesOf, digestOf } from "../../support/storage/blob-rules.ts";
+
+/** Runs transfers of [weight, duration, success] in simulated time. Returns when each was aborted, if it was. */
+async function cutAt(
+  t: TestContext,
+  plans: readonly (readonly [weight: number, ms: number, isGood?: boolean, isSpared?: boolean])[],
+): Promise<readonly (number | undefined)[]> {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  const cut: (number | undefined)[] = plans.map(() => undefined);
+  const transfers = plans.map(([weight, ms, isGood = true, isSpared = false], i) => ({
+    weight,
+    isSpared,
+    run: (signal: AbortSignal) =>
+      new Promise<boolean>((done) => {
+        signal.onabort = () => {
+          cut[i] = nowMs;
+          done(false);
+        };
+        setTimeout(() => {
+          signal.onabort = null;
+          done(isGood);
+        }, ms);
+      }),
+  }));
+  let isOver = false;
+  void sideBySide(transfers, undefined).then(() => {
+    isOver = true;
+  });
+  while (!isOver) {
+    nowMs += 100;
+    t.mock.timers.tick(100);
+    await turn();
+  }
+  return cut;
+}
+
+const races = [
+  [
+    "a transfer that is far slower than another one is aborted",
+    [
+      [10, 100],
+      [10, 60_000],
+    ],
+    [undefined, 3800],
+  ],
+  [
+    "one that brings more has more time",
+    [
+      [10, 100],
+      [100, 60_000],
+      [100, 10_000],
+    ],
+    [undefined, 11_000, undefined],
+  ],
+  [
+    "one that brings less has no less time",
+    [
+      [100, 1000],
+      [1, 60_000],
+    ],
+    [undefined, 11_000],
+  ],
+  [
+    "on a slow line, nothing is aborted",
+    [
+      [10, 50_000],
+      [10, 90_000],
+    ],
+    [undefined, undefined],
+  ],
+  [
+    "a source that fails at once sets no pace",
+    [
+      [10, 100, false],
+      [10, 60_000],
+    ],
+    [undefined, undefined],
+  ],
+  [
+    "a source that is spared is not aborted",
+    [
+      [10, 100],
+      [10, 60_000, true, true],
+    ],
+    [undefined, undefined],
+  ],
+] as const;
+for (const [name, plans, expected] of races)
+  test(name, async (t) => assert.deepEqual(await cutAt(t, plans), expected));
+
+const quiet = { warn: () => undefined, debug: () => undefined } as never;
+const small = new Map(
+  Array.from({ length: 40 }, (_, i) => bytesOf(i, 100)).map((bytes) => [digestOf(bytes), bytes]),
+);
+const wanted = new Map([...small].map(([digest, bytes]) => [digest, bytes.length]));
+
+function drip(response: ServerResponse): void {
+  response.write(bulkHead(digestOf(bytesOf(0, 1)), 100_000));
+  const timer = setInterval(() => response.write("."), 50);
+  response.once("close", () => clearInterval(timer));
+}
+
+/** Starts a source of {@link small}. It sends so many of the blobs asked for, and then ends or drips. */
+async function sourceOf(t: TestContext, most: number, then: "ends" | "drips") {
+  const asked: number[] = [];
+  const server = createServer(async (request, response) => {
+    const { digests } = (await json(request)) as { digests: Digest[] };
+    asked.push(digests.length);
+    for (const digest of digests.slice(0, most))
+      response.write(Buffer.concat([bulkHead(digest, 100), small.get(digest) ?? Buffer.alloc(0)]));
+    if (then === "ends") response.end();
+    else drip(response);
+  });
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+  t.after(() => server.close().closeAllConnections());
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, asked };
+}
+
+async function fetchFrom(near: string, writer: string): Promise<void> {
+  const blobs = new SimBlobStore();
+  await new BlobFetcher({
+    ...{ blobs, log: quiet, sources: () => [writer], onBytes: () => undefined },
+    together: { near: () => [near], anchors: () => [writer] },
+  }).fetch(wanted, {});
+  assert.ok([...small.keys()].every((digest) => blobs.has(digest)));
+}
+
+test("a neighbour that drips is left for a writer, and what it sent is kept", {
+  timeout: 14_000,
+}, async (t) => {
+  const [near, writer] = [await sourceOf(t, 1, "drips"), await sourceOf(t, 40, "ends")];
+  await fetchFrom(near.url, writer.url);
+  assert.deepEqual(writer.asked, [40 - near.asked.length]);
+});
+
+test("a neighbour that gives one blob at a time is not the only source for long", async (t) => {
+  const [near, writer] = [await sourceOf(t, 1, "ends"), await sourceOf(t, 40, "ends")];
+  await fetchFrom(near.url, writer.url);
+  assert.deepEqual([near.asked, writer.asked], [[40, 39, 38], [37]]);
+});
+
+test("a neighbour that gives a good part at a time spares the writers", async (t) => {
+  const [near, writer] = [await sourceOf(t, 10, "ends"), await sourceOf(t, 40, "ends")];
+  await fetchFrom(near.url, writer.url);
+  assert.deepEqual(writer.asked, []);
+});
+
+test("a client leaves a server that drips for the next one", { timeout: 14_000 }, async (t) => {
+  const sources = [await sourceOf(t, 1, "drips"), await sourceOf(t, 40, "ends")];
+  const client = new ContentClient({ servers: sources.map(({ url }) => url) });
+  for await (const { digest, bytes } of client.smallBlobs(small.keys()))
+    assert.equal(digestOf(bytes), digest);
+  assert.deepEqual(
+    sources.map(({ asked }) => asked),
+    [[40], [39]],
+  );
+});
+
+/** Starts four honest sources behind a line of 20 kB/s. `asked` counts the requests. */
+async function slowLineTo(t: TestContext, all: readonly Uint8Array[]) {
+  const blobs = new Map(all.map((bytes) => [digestOf(bytes), bytes]));
+  const line = { urls: [] as string[], asked: 0 };
+  for (let i = 0; i < 4; i++) {
+    const server = createServer(async (request, response) => {
+      line.asked++;
+      const { digests } = (await json(request)) as { digests: Digest[] };
+      const items = digests.map(
+        (digest) => [digest, blobs.get(digest) ?? Buffer.alloc(0)] as const,
+      );
+      let rest = Buffer.concat(
+        items.flatMap(([digest, bytes]) => [bulkHead(digest, bytes.length), bytes]),
+      );
+      const timer = setInterval(() => {
+        response.write(rest.subarray(0, 1000));
+        rest = rest.subarray(1000);
+        if (rest.length === 0) response.end();
+      }, 50);
+      response.once("close", () => clearInterval(timer));
+    });
+    await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+    t.after(() => server.close().closeAllConnections());
+    line.urls.push(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  }
+  return line;
+}
+
+test("a host on a slow line tries two sources, and from then on waits for one", async (t) => {
+  const all = [bytesOf(1, 50_000), bytesOf(2, 50_000)];
+  const line = await slowLineTo(t, all);
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => line.urls });
+  for (const bytes of all)
+    await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint: line.urls[0] });
+  assert.equal(line.asked, 2 + all.length);
+});
+
+test("the only source that has a blob gets its time, however long the others take to deny it", async (t) => {
+  const bytes = bytesOf(1, 50_000);
+  const line = await slowLineTo(t, [bytes]);
+  const empty = createServer(
+    (_, response) => void setTimeout(() => response.writeHead(404).end(), 400),
+  );
+  await new Promise<void>((done) => empty.listen(0, "127.0.0.1", done));
+  t.after(() => empty.close().closeAllConnections());
+  const others = [..."abc"].map(
+    (name) => `http://127.0.0.1:${(empty.address() as AddressInfo).port}/${name}`,
+  );
+  const [hint = ""] = line.urls;
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => [hint, ...others] });
+  await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint, needOf: () => "if-there" });
+  assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 2]);
+});
+
+test("a writer leaves one that drips as another one gets the content, step by step", {
+  timeout: 14_000,
+}, async (t) => {
+  const hint = (await sourceOf(t, 0, "drips")).url;
+  const all = [...small];
+  let has = 0;
+  const other = createServer(async (request, response) => {
+    // Each time that somebody looks, the publisher has uploaded another half.
+    if (request.method === "HEAD") has += all.length / 2;
+    const asked =
+      request.method === "HEAD" ? [] : ((await json(request)) as { digests: Digest[] }).digests;
+    for (const [digest, bytes] of all.slice(0, has))
+      if (asked.includes(digest)) response.write(Buffer.concat([bulkHead(digest, 100), bytes]));
+    response.end();
+  });
+  await new Promise<void>((done) => other.listen(0, "127.0.0.1", done));
+  t.after(() => other.close().closeAllConnections());
+  const sources = [hint, `http://127.0.0.1:${(other.address() as AddressInfo).port}`];
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => sources });
+  t.after(() => fetcher.stop());
+  await fetcher.fetch(wanted, { hint });
+  assert.ok(all.every(([digest]) => parts.blobs.has(digest)));
+});
+
+/** Starts a writer that says it has every blob, and answers other requests with `answer`. */
+async function claimant(t: TestContext, answer: (response: ServerResponse) => void) {
+  const writer = { url: "", asked: 0 };
+  const server = createServer((request, response) => {
+    if (request.method === "HEAD") return void response.end();
+    writer.asked++;
+    answer(response);
+  });
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+  t.after(() => server.close().closeAllConnections());
+  writer.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return writer;
+}
+
+const one = bytesOf(1, 100);
+const afterSilence = (ms: number) => (response: ServerResponse) => {
+  const whole = Buffer.concat([bulkHead(digestOf(one), one.length), one]);
+  const timer = setTimeout(() => response.end(whole), ms);
+  response.once("close", () => clearTimeout(timer));
+};
+const nothing = (response: ServerResponse) => response.end();
+
+async function fetchOne(
+  t: TestContext,
+  writers: readonly { url: string }[],
+  need: "yes" | "if-there" = "yes",
+) {
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => writers.map(({ url }) => url) });
+  t.after(() => fetcher.stop());
+  const how = { hint: writers[0]?.url, needOf: () => need };
+  await fetcher.fetch([[digestOf(one), one.length]], how);
+  assert.ok(parts.blobs.has(digestOf(one)));
+}
+
+// Without turns, a source that drips is left after 15 s. The shorter time-out below would notice that.
+describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () => {
+  test("one that is slow to answer gets its turn, although the first one drips", async (t) => {
+    const [hint, honest] = [await claimant(t, drip), await claimant(t, afterSilence(1500))];
+    await fetchOne(t, [hint, honest]);
+    assert.ok(hint.asked <= 3, `${hint.asked} requests`);
+  });
+
+  test("one that drips does not keep the turn that it took from an honest one", {
+    timeout: 14_000,
+  }, async (t) => {
+    await fetchOne(t, [await claimant(t, afterSilence(1500)), await claimant(t, drip)]);
+  });
+
+  test("false claims end ever fewer turns, and make nobody give up the content", async (t) => {
+    const writers = [await claimant(t, afterSilence(4500)), await claimant(t, nothing)];
+    await fetchOne(t, writers, "if-there");
+  });
+
+  test("one that is slow does not end its own turn", async (t) => {
+    const only = await claimant(t, afterSilence(1500));
+    await fetchOne(t, [only]);
+    assert.equal(only.asked, 2);
+  });
+});
+
+test("a client on a slow line tries two servers, although each answer that it leaves has brought something", async (t) => {
+  const all = Array.from({ length: 150 }, (_, i) => bytesOf(i, 1000));
+  const line = await slowLineTo(t, all);
+  const missing = new Set(all.map(digestOf));
+  for await (const { digest } of new ContentClient({ servers: line.urls }).smallBlobs([...missing]))
+    missing.delete(digest);
+  assert.deepEqual([missing.size, line.asked], [0, 3]);
+});

@@ -1,0 +1,38 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Neighbours } from "../../../src/app/host/discovery/index.ts";
+import type { Digest } from "../../../src/core/base/index.ts";
+import { noProgress } from "../../../src/core/broadcast/index.ts";
+import type { Network } from "../../../src/core/committee/index.ts";
+import { Ed25519Verifier, type Signer } from "../../../src/core/crypto/index.ts";
+
+const silent = (): void => undefined;
+
+/** Returns which private URLs the first writer of a network accepts from strangers. */
+function reachOf(...writers: readonly string[]): Neighbours["reach"] {
+  const network = {
+    group: "ab".repeat(32) as Digest,
+    writers: writers.map((http, i) => ({ http, nodeKey: `writer ${i}` })),
+  } as unknown as Network;
+  const neighbours = new Neighbours({
+    network,
+    signer: { publicKey: "writer 0" } as unknown as Signer,
+    verifier: new Ed25519Verifier(),
+    log: { debug: silent, info: silent, warn: silent, error: silent },
+    offer: { offer: true, places: 1, labels: [] as never },
+    auditEveryS: undefined,
+  });
+  const holds = () => ({ height: 0, from: 1, trees: [] });
+  neighbours.serve({ network, progress: () => noProgress, holds, heard: silent });
+  return neighbours.reach;
+}
+
+test("strangers may name private addresses only if all writers have such ones", () => {
+  const stranger = "http://10.0.0.9/.smalti/v1/exchange";
+  const mixed = reachOf("https://writer.example", "http://10.0.0.1");
+  assert.equal(mixed("http://10.0.0.1/.smalti/head"), true, "a writer");
+  assert.equal(mixed("http://10.0.0.11/.smalti/head"), false);
+  assert.equal(mixed(stranger), false);
+  assert.equal(reachOf("https://alone.example")(stranger), false);
+  assert.equal(reachOf("http://10.0.0.1", "http://10.0.0.2")(stranger), true);
+});

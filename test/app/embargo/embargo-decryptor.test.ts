@@ -1,0 +1,80 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { beforeEach, describe, test } from "node:test";
+import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
+import { Unsealer } from "../../../src/app/host/embargo/embargo-decryptor.ts";
+import { sealing } from "../../../src/app/shared/embargo-cipher/index.ts";
+import type { Digest } from "../../../src/core/base/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import { DirectoryStore, type Leaf } from "../../../src/core/mirror/index.ts";
+
+const update = sha256(randomBytes(32));
+const key = randomBytes(32);
+const contents = [300, 400_000, 5, 1_300_001, 70_000].map((size) => randomBytes(size));
+
+/** What a publisher seals: these contents, one after the other. */
+async function sealed(): Promise<Buffer> {
+  const all = contents.map((bytes) => ({ digest: sha256(bytes), size: bytes.length }));
+  const pieces: Uint8Array[] = [];
+  const read = async function* ({ digest }: { readonly digest: Digest }) {
+    yield contents.find((bytes) => sha256(bytes) === digest) ?? Buffer.alloc(0);
+  };
+  for await (const piece of sealing(key, all, read)) pieces.push(piece);
+  return Buffer.concat(pieces);
+}
+
+describe("an embargo that ended", () => {
+  let blobs: SimBlobStore;
+  let warnings: string[];
+  beforeEach(() => {
+    blobs = new SimBlobStore();
+    warnings = [];
+  });
+
+  /** Opens a sealed tree with these files. */
+  async function open(files: readonly Uint8Array[]): Promise<void> {
+    const nodes = new Map<Digest, Uint8Array>();
+    const directories = new DirectoryStore(
+      (root) => nodes.get(root),
+      (root, node) => nodes.set(root, node),
+    );
+    await blobs.putSmall(files.map((bytes) => ({ digest: sha256(bytes), bytes })));
+    const leaves = files.map((bytes, i): readonly [string, Leaf] => [
+      String(i),
+      { kind: "file", digest: sha256(bytes), size: bytes.length, executable: false },
+    ]);
+    const root = directories.edit(undefined, new Map(leaves))?.root ?? update;
+    const trees = directories.edit(
+      undefined,
+      new Map([["t~1", { kind: "directory", root, count: files.length }]]),
+    );
+    const unsealer = new Unsealer({
+      ...{ blobs, archive: { directories }, state: { get: () => undefined } },
+      errands: { run: (_: string, work: () => Promise<void>) => work() },
+      log: {
+        info: () => undefined,
+        warn: ({ reason }: { reason: string }) => warnings.push(reason),
+      },
+    } as unknown as ConstructorParameters<typeof Unsealer>[0]);
+    unsealer.open({ tree: "t~1", trees: trees?.root, key, updates: [update] });
+    await unsealer.contentOf(update);
+  }
+
+  test("gives all its content, however it was cut into files", async () => {
+    const stream = await sealed();
+    await open([stream.subarray(0, 500), stream.subarray(500, 900_001), stream.subarray(900_001)]);
+    assert.deepEqual(warnings, []);
+    for (const bytes of contents)
+      assert.ok(Buffer.from(await blobs.read(sha256(bytes))).equals(bytes));
+  });
+
+  test("that ends too early, or names a file twice, gives what was right until there", async () => {
+    const stream = await sealed();
+    await open([stream.subarray(0, 1_000_000)]);
+    assert.match(warnings.join(), /ends too early/);
+    assert.ok(blobs.has(sha256(contents[1] ?? key)) && !blobs.has(sha256(contents[3] ?? key)));
+    const half = stream.subarray(0, 900_000);
+    await open([half, half]);
+    assert.match(warnings.join(), /one file several times/);
+  });
+});

@@ -1,0 +1,66 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+import { test } from "node:test";
+import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
+import { limits } from "../../../src/core/base/index.ts";
+
+const atOnce = 16;
+/** `atOnce` such pages take all places. */
+const page = Buffer.alloc((limits.httpFlowsMax / atOnce) * limits.blobChunkBytes, "x");
+const request = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+
+test("unread long responses are bounded, and release their places once the client leaves", {
+  timeout: 10_000,
+}, async () => {
+  const server = configureServer();
+  let made = 0;
+  const all = new Promise<void>((allMade) => {
+    server.get("/", async (_, reply) => {
+      if (++made === atOnce) setImmediate(allMade);
+      return reply.type("text/html").header("etag", '"page"').send(page);
+    });
+  });
+  const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
+  const greedy = connect(port, "127.0.0.1").pause();
+  const [accepted] = (await once(server.server, "connection")) as [Socket];
+  try {
+    greedy.write(request.repeat(atOnce));
+    await all;
+    const refused = await fetch(`http://127.0.0.1:${port}/`);
+    assert.equal(refused.status, 503);
+    assert.equal(refused.headers.get("etag"), null);
+    assert.equal(((await refused.json()) as { code: string }).code, "BUSY");
+    const head = await fetch(`http://127.0.0.1:${port}/`, { method: "HEAD" });
+    assert.equal(
+      head.headers.get("content-length"),
+      String(page.length),
+      "a HEAD request takes no place",
+    );
+    greedy.destroy();
+    await new Promise((closed) => accepted.once("close", closed));
+    const answers = await Promise.all([1, 2].map(() => fetch(`http://127.0.0.1:${port}/`)));
+    for (const { status, body } of answers) {
+      assert.equal(status, 200);
+      await body?.cancel();
+    }
+  } finally {
+    greedy.destroy();
+    await server.close();
+  }
+});
+
+test("a long response arrives whole, with its content length", async () => {
+  const server = configureServer();
+  const text = "é".repeat(limits.packedBlobBytesMax + 1);
+  server.get("/", () => text);
+  try {
+    const answer = await fetch(
+      `http://127.0.0.1:${await listenOn(server, { host: "127.0.0.1", port: 0 })}/`,
+    );
+    assert.equal(answer.headers.get("content-length"), String(Buffer.byteLength(text)));
+    assert.equal(await answer.text(), text);
+  } finally {
+    await server.close();
+  }
+});

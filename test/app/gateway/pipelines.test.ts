@@ -1,0 +1,117 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
+import { limits } from "../../../src/core/base/index.ts";
+
+test("pipelined requests run a bounded number at a time, and all are answered", async () => {
+  const server = configureServer();
+  const begun: (() => void)[] = [];
+  let most = 0;
+  let running = 0;
+  server.get("/slow", async () => {
+    most = Math.max(most, ++running);
+    await new Promise<void>((end) => begun.push(end));
+    running--;
+    return "done\n";
+  });
+  server.put("/body", async (request) => {
+    let length = 0;
+    for await (const piece of request.raw) length += (piece as Buffer).length;
+    return `${length}\n`;
+  });
+  const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
+  const socket = connect(port, "127.0.0.1");
+  try {
+    await once(socket, "connect");
+    let received = "";
+    socket.on("data", (piece: Buffer) => {
+      received += piece.toString();
+    });
+    const answers = (): number => received.split("HTTP/1.1 200").length - 1;
+    const asked = 500;
+    socket.write("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n".repeat(asked));
+    const body = "x".repeat(300_000);
+    socket.write(`PUT /body HTTP/1.1\r\nHost: a\r\nContent-Length: ${body.length}\r\n`);
+    socket.write(`Content-Type: application/vnd.smalti.stream\r\n\r\n${body}`);
+    await sleep(300);
+    assert.equal(begun.length, limits.httpPipelinedMax);
+    for (let i = 0; i < 2000 && answers() < asked + 1; i++) {
+      begun.shift()?.();
+      await sleep(1);
+    }
+    assert.equal(answers(), asked + 1);
+    assert.equal(most, limits.httpPipelinedMax);
+    assert.match(received, /\n300000\n$/, "the body after the pipelined requests arrives whole");
+  } finally {
+    socket.destroy();
+    await server.close();
+  }
+});
+
+test("when a client leaves, responses queued behind another one are closed too", {
+  timeout: 5000,
+}, async () => {
+  const server = configureServer();
+  const closed: Promise<unknown>[] = [];
+  const begun = new Promise<void>((allBegun) => {
+    server.get("/", (_, reply) => {
+      reply.hijack();
+      closed.push(once(reply.raw, "close"));
+      if (closed.length === 3) allBegun();
+    });
+  });
+  const socket = connect(await listenOn(server, { host: "127.0.0.1", port: 0 }), "127.0.0.1");
+  try {
+    socket.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n".repeat(3));
+    await begun;
+    socket.destroy();
+    await Promise.all(closed);
+  } finally {
+    socket.destroy();
+    await server.close();
+  }
+});
+
+test("the error for a malformed request never replaces or enters an earlier response", async () => {
+  const server = configureServer();
+  server.get("/begun", (_, reply) => {
+    reply.hijack();
+    reply.raw.writeHead(200, { "content-length": 1000 }).write("some");
+  });
+  let pending = (): void => undefined;
+  server.get("/pending", (_, reply) => {
+    reply.hijack();
+    pending();
+  });
+  const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
+  /** Returns all bytes received if a malformed request follows this one. */
+  const receivedAfter = async (path: string): Promise<string> => {
+    const socket = connect(port, "127.0.0.1");
+    let received = "";
+    const isPending = new Promise<void>((resolve) => {
+      pending = resolve;
+    });
+    socket.write(`GET ${path} HTTP/1.1\r\nHost: a\r\n\r\n`);
+    await (path === "/begun" ? once(socket, "readable") : isPending);
+    socket.write("no HTTP\r\n\r\n");
+    socket
+      .on("error", () => undefined)
+      .on("data", (piece: Buffer) => {
+        received += piece.toString();
+      });
+    await once(socket, "close");
+    return received;
+  };
+  try {
+    assert.match(await receivedAfter("/begun"), /^HTTP\/1.1 200 OK\r\n.*\r\n\r\nsome$/s);
+    assert.equal(await receivedAfter("/pending"), "");
+    const alone = connect(port, "127.0.0.1", () => alone.write("no HTTP\r\n\r\n"));
+    const [answer] = (await once(alone, "data")) as [Buffer];
+    assert.match(answer.toString(), /^HTTP\/1.1 400 /);
+  } finally {
+    await server.close();
+  }
+});

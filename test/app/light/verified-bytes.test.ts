@@ -1,0 +1,134 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { createServer, type Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { describe, test } from "node:test";
+import {
+  ChunkSums,
+  type MirrorClient,
+  NoHonestServerError,
+} from "../../../src/app/client/trees/index.ts";
+import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
+import { verifiedBytes } from "../../../src/app/host/light/verified-bytes.ts";
+import { type Digest, limits } from "../../../src/core/base/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import { chunksDigest } from "../../../src/core/mirror/index.ts";
+
+const chunk = limits.blobChunkBytes;
+
+/** A client whose servers serve `bytes` with a matching chunk list. */
+function clientWith(bytes: Buffer): MirrorClient {
+  const sums = new ChunkSums();
+  sums.update(bytes);
+  const list = sums.list();
+  return {
+    chunkList: () => Promise.resolve(list),
+    chunks: (_: unknown, __: unknown, { first, count }: { first: number; count: number }) =>
+      Promise.resolve(new Uint8Array(bytes.subarray(first * chunk, (first + count) * chunk))),
+    judgeChunks: () => undefined,
+  } as unknown as MirrorClient;
+}
+
+/** A server of one blob: its chunk list fits `content`, and its bytes are `served`. */
+async function serverOf(content: Buffer, served: Buffer): Promise<{ url: string; server: Server }> {
+  const sums = new ChunkSums();
+  sums.update(content);
+  const server = createServer((request, response) => {
+    if (request.url?.endsWith("/chunks")) return void response.end(sums.list());
+    const [, from, to] = /bytes=(\d+)-(\d+)/.exec(request.headers.range ?? "") ?? [];
+    const part = from === undefined ? served : served.subarray(Number(from), Number(to) + 1);
+    response.writeHead(from === undefined ? 200 : 206).end(part);
+  });
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, server };
+}
+
+function fileOf(content: Buffer, chunksOf: Buffer) {
+  const sums = new ChunkSums();
+  sums.update(chunksOf);
+  const digest: Digest = sha256(content);
+  return {
+    kind: "file",
+    digest,
+    size: content.length,
+    executable: false,
+    chunks: chunksDigest(sums.list()),
+  } as const;
+}
+
+async function collect(
+  client: MirrorClient,
+  file: ReturnType<typeof fileOf>,
+  start: number,
+  end: number,
+) {
+  const got: Uint8Array[] = [];
+  for await (const piece of verifiedBytes(client, { file, url: "/demo/f", start, end }, tmpdir()))
+    got.push(piece);
+  return Buffer.concat(got);
+}
+
+describe("large files through the proxy, verified chunk by chunk", () => {
+  const right = randomBytes(9 * chunk + 17);
+
+  test("any range is exact to the byte", async () => {
+    const [client, file] = [clientWith(right), fileOf(right, right)];
+    const ranges = [
+      [0, right.length],
+      [0, 1],
+      [chunk - 1, chunk + 1],
+      [3, 5 * chunk],
+      [right.length - 1, right.length],
+      [8 * chunk, right.length],
+    ];
+    for (const [start = 0, end = 0] of ranges)
+      assert.deepEqual(
+        await collect(client, file, start, end),
+        right.subarray(start, end),
+        `${start}-${end}`,
+      );
+  });
+
+  test("a colluding publisher and server cannot pass off other bytes as the file", async () => {
+    const other = randomBytes(right.length);
+    const got: Uint8Array[] = [];
+    const passing = async (): Promise<void> => {
+      const wanted = { file: fileOf(right, other), url: "/demo/f", start: 0, end: right.length };
+      for await (const piece of verifiedBytes(clientWith(other), wanted, tmpdir())) got.push(piece);
+    };
+    await assert.rejects(passing(), NoHonestServerError);
+    assert.ok(Buffer.concat(got).length < right.length, "the client received a whole false file");
+  });
+
+  test("servers lie if their bytes contradict the digest, not a wrong chunk list", async () => {
+    const wrong = Buffer.from(right);
+    wrong[5 * chunk] = (wrong[5 * chunk] ?? 0) ^ 1;
+    const servers = await Promise.all([serverOf(right, wrong), serverOf(right, right)]);
+    const client = new ContentClient({ servers: servers.map(({ url }) => url) }) as MirrorClient;
+    try {
+      const misled = fileOf(right, randomBytes(right.length));
+      await assert.rejects(client.chunkList(misled), NoHonestServerError);
+      assert.deepEqual(client.lies, [], "all servers have another list than the publisher's");
+      const file = fileOf(right, right);
+      // The publisher's list, served by an accomplice: a server that contradicts it may be right.
+      const list = await client.chunkList(file);
+      const altered = Buffer.from(list);
+      altered.fill(0, 0, 32);
+      await assert.rejects(
+        client.chunks(misled, altered, { first: 0, count: 1 }),
+        NoHonestServerError,
+      );
+      client.judgeChunks(misled.digest, false);
+      assert.deepEqual(client.lies, []);
+      assert.deepEqual(await collect(client, file, 0, right.length), right);
+      assert.deepEqual(
+        client.lies.map(({ server }) => server),
+        [servers[0].url],
+        "the whole file matches its digest, so the server that sent other bytes lied",
+      );
+    } finally {
+      for (const { server } of servers) server.close();
+    }
+  });
+});

@@ -1,0 +1,68 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ChangeLists } from "../../../src/app/host/content/index.ts";
+import { Desk, type DeskWriter } from "../../../src/app/host/publishing/publish-desk.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import { encodeChanges, signUpdate } from "../../../src/core/mirror/index.ts";
+import { initialState } from "../../../src/core/replica/index.ts";
+import type { BlobStore } from "../../../src/io/ports/index.ts";
+import { castOf } from "../../support/mirror/evidence-cast.ts";
+
+const { network, verifier, signer } = castOf();
+
+test("an update submitted while the epoch ends is refused, not reported as ordered", async () => {
+  const alice = signer("alice");
+  const content = sha256(Buffer.from("content"));
+  const leaf = { kind: "file", digest: content, size: 7, executable: false } as const;
+  const change = { path: "file", leaf, expect: "anything" } as const;
+  const bytes = encodeChanges({ tree: "demo", baseHeight: 0, changes: [change] });
+  const changes = { digest: sha256(bytes), bytes: bytes.length };
+  const record = { group: network.group, publisher: alice.publicKey, tree: "demo", changes };
+  const update = signUpdate({ ...record, nonce: "00".repeat(16) }, alice);
+  const publishers = [{ key: alice.publicKey, name: "alice", trees: ["demo"] }];
+  const state = initialState(network);
+  let whyNot: DeskWriter["whyNot"];
+  const ordered: unknown[] = [];
+  const writer: DeskWriter = {
+    state: { ...state, policy: { ...state.policy, publishers } },
+    get whyNot() {
+      return whyNot;
+    },
+    hasOutcome: () => false,
+    publish: (one) => ordered.push(one.id),
+    order: () => assert.fail(),
+  };
+  const blobs = {
+    has: () => true,
+    read: async () => bytes,
+    // The epoch ends while the desk looks for the content.
+    size: (digest: string) => {
+      if (digest === content) whyNot = { code: "STOPPED", detail: "the host is stopping" };
+      return digest === content ? 7 : bytes.length;
+    },
+  } as unknown as BlobStore;
+  const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
+  const desk = new Desk(verifier, () => parts);
+  const opened = await desk.open(update.wire);
+  assert.ok(opened.ok && opened.value.state === "open");
+  const submitted = await desk.submit(update.id);
+  assert.ok(!submitted.ok && submitted.error.code === "STOPPED");
+  assert.deepEqual(ordered, []);
+  whyNot = undefined;
+});
+
+test("the content of an update in the order is taken, although a new update would be refused", async () => {
+  const alice = signer("alice");
+  const changes = { digest: sha256(Buffer.from("changes")), bytes: 7 };
+  const record = { group: network.group, publisher: alice.publicKey, tree: "demo", changes };
+  const update = signUpdate({ ...record, nonce: "00".repeat(16) }, alice);
+  const pending = new Map();
+  const state = { ...initialState(network), pending };
+  const writer = { state, hasOutcome: () => false } as unknown as DeskWriter;
+  const blobs = { has: () => false, size: () => undefined } as unknown as BlobStore;
+  const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
+  const desk = new Desk(verifier, () => parts);
+  assert.equal((await desk.open(update.wire)).ok, false);
+  pending.set(update.id, {});
+  assert.equal((await desk.open(update.wire)).ok, true);
+});

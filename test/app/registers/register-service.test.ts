@@ -1,0 +1,217 @@
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, describe, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { SimStateStore } from "../../../sim/kernel/stores.ts";
+import { type RegisterWay } from "../../../src/app/client/registers/index.ts";
+import { Changes } from "../../../src/app/host/register-server/changes.ts";
+import { RegisterDesk } from "../../../src/app/host/register-server/index.ts";
+import type { Digest } from "../../../src/core/base/index.ts";
+import { type Network, successorOf } from "../../../src/core/committee/index.ts";
+import {
+  decodeReply,
+  encodeRequest,
+  type RegisterRequest,
+  registerKeys,
+} from "../../../src/core/register/index.ts";
+import type { StateStore } from "../../../src/io/ports/index.ts";
+import { openStateStore } from "../../../src/io/storage/index.ts";
+import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
+
+const nonce = "1".repeat(64) as Digest;
+/** No other host answers. */
+const unreachable: RegisterWay = {
+  network: new RegisterServers().network,
+  ask: () => Promise.reject(new Error("no answer")),
+  advance: () => Promise.resolve(false),
+  later: (ms, run) => {
+    const timer = setTimeout(run, ms);
+    return () => clearTimeout(timer);
+  },
+  nonce: () => nonce,
+  below: () => 0,
+};
+
+function deskOf(store: StateStore, author = 0): RegisterDesk {
+  const node = signer(`node ${author}`);
+  const of = { store, verifier, node, way: unreachable, nowMs: () => 0 };
+  return new RegisterDesk({ ...of, mayWrite: () => true });
+}
+
+function seatIn(network: Network, author = 0) {
+  const { epoch } = network;
+  const key = epoch === 0 ? `cosign ${author}` : `cosign ${author} ${epoch}`;
+  return { seat: { author, signer: signer(key) }, isWhole: true };
+}
+
+/** The network with the same writers and new keys. */
+function nextOf(network: Network): Network {
+  const epoch = network.epoch + 1;
+  const members = network.configuration.members.map((member, i) => ({
+    ...member,
+    blockKey: signer(`block ${i} ${epoch}`).publicKey,
+    cosignKey: signer(`cosign ${i} ${epoch}`).publicKey,
+  }));
+  const next = successorOf(network, {
+    configuration: { ...network.configuration, epoch, members },
+    at: { size: 1, root: new Uint8Array(32), note: "", commit: { index: 1, digest: nonce } },
+    tsMs: 1,
+  });
+  assert.ok(next.ok);
+  return next.value;
+}
+
+const net = new RegisterServers();
+const proposal = net.propose("alice", "stable", 1, "4711");
+const record = net.record(proposal, net.consents(proposal, [0, 1, 2]));
+const write = (epoch = 0): Uint8Array => encodeRequest({ kind: "write", epoch, nonce, record });
+const read = (epoch = 0): Uint8Array =>
+  encodeRequest({ kind: "read", epoch, nonce, name: "stable" });
+const isPending = async (promise: Promise<unknown>): Promise<boolean> => {
+  await new Promise((done) => setTimeout(done, 20));
+  return (await Promise.race([promise, "pending"])) === "pending";
+};
+
+describe("the register desk of a host", () => {
+  test("a register's write and reads wait for the disk, and other reads do not", async () => {
+    const memory = new SimStateStore(() => undefined);
+    let busy: Promise<void> = Promise.resolve();
+    const store: StateStore = {
+      get: (key) => memory.get(key),
+      range: (range) => memory.range(range),
+      keys: (range) => memory.keys(range),
+      write: (...parts) => memory.write(...parts),
+      flushed: () => busy.then(() => memory.flushed()),
+      frozen: () => memory.frozen(),
+      close: () => memory.close(),
+    };
+    const desk = deskOf(store);
+    await desk.enter(net.network, seatIn(net.network));
+    let sync: () => void = () => undefined;
+    busy = new Promise((done) => {
+      sync = done;
+    });
+    const written = desk.answer(write());
+    const seen = desk.answer(read());
+    assert.ok(await isPending(written), "the write was acknowledged too early");
+    assert.ok(await isPending(seen), "the value was returned too early");
+    const other = desk.answer(encodeRequest({ kind: "read", epoch: 0, nonce, name: "notice" }));
+    assert.ok(!(await isPending(other)));
+    // A write that began in an epoch is not acknowledged after its end.
+    const next = nextOf(net.network);
+    const entered = desk.enter(next, seatIn(next));
+    sync();
+    await entered;
+    const came = await written;
+    assert.ok(!came.ok && came.error.code === "OTHER_EPOCH");
+    const old = await desk.answer(read());
+    assert.ok(
+      !old.ok && old.error.code === "OTHER_EPOCH",
+      "a request for an ended epoch is refused",
+    );
+    assert.ok((await desk.answer(read(1))).ok);
+  });
+
+  test("a write whose epoch ends while it waits for a change has no effect", async () => {
+    const store = new SimStateStore(() => undefined);
+    const desk = deskOf(store);
+    await desk.enter(net.network, seatIn(net.network));
+    const stop = new AbortController();
+    const written = desk.answer(write(), { ms: 60_000, signal: stop.signal });
+    const next = nextOf(net.network);
+    await desk.enter(next, seatIn(next));
+    stop.abort();
+    const came = await written;
+    assert.ok(!came.ok && came.error.code === "OTHER_EPOCH");
+    assert.deepEqual([...store.range(registerKeys)], []);
+  });
+
+  test("a writer without its registers asks the others, if there are any", async () => {
+    for (const [writers, isReady] of [
+      [1, true],
+      [4, false],
+    ] as const) {
+      const { network } = new RegisterServers(writers);
+      const desk = deskOf(new SimStateStore(() => undefined));
+      await desk.enter(network, { ...seatIn(network), isWhole: false });
+      await setImmediate();
+      assert.equal(desk.isReady, isReady, `${writers} writers`);
+      await desk.stop();
+    }
+  });
+
+  test("a host hands over registers only if it is complete and has left the epoch", async () => {
+    const store = new SimStateStore(() => undefined);
+    const desk = deskOf(store);
+    const inventory = (epoch: number, of: number): Uint8Array =>
+      encodeRequest({ kind: "inventory", epoch, nonce, of, after: "" });
+    await desk.enter(net.network, seatIn(net.network));
+    const early = await desk.answer(inventory(1, 0));
+    assert.ok(!early.ok && early.error.code === "BEHIND");
+    const next = nextOf(net.network);
+    await desk.enter(next, seatIn(next));
+    const given = await desk.answer(inventory(1, 0));
+    const reply = given.ok ? decodeReply(given.value) : given;
+    assert.ok(reply.ok && reply.value.author === 0);
+    const lost = deskOf(new SimStateStore(() => undefined));
+    await lost.enter(next, { ...seatIn(next), isWhole: false });
+    for (const request of [inventory(1, 0), read(1)]) {
+      const refused = await lost.answer(request);
+      assert.ok(!refused.ok && refused.error.code === "NOT_READY");
+    }
+    await lost.stop();
+    const stranger = await desk.answer(inventory(1, 5));
+    assert.ok(!stranger.ok && stranger.error.code === "NOT_FOUND");
+  });
+
+  test("a host that left the committee deletes its registers once others have them", async () => {
+    const store = new SimStateStore(() => undefined);
+    const desk = deskOf(store);
+    await desk.enter(net.network, seatIn(net.network));
+    assert.ok((await desk.answer(write())).ok);
+    await desk.giveUp();
+    assert.ok([...store.range({ start: "", end: "~" })].length > 2, "a writer keeps its registers");
+    await desk.enter(nextOf(net.network), { isWhole: true });
+    await desk.giveUp();
+    const left = [...store.range({ start: "", end: "~" })].map(([key]) => key);
+    assert.deepEqual(left, ["m/periods"]);
+  });
+
+  test("registers survive a restart, and a malformed request is refused", async () => {
+    const directory = await mkdtemp(join(tmpdir(), "smalti-registers-"));
+    after(() => rm(directory, { recursive: true, force: true }));
+    for (const life of [1, 2]) {
+      const store = await openStateStore(directory);
+      const desk = deskOf(store);
+      await desk.enter(net.network, seatIn(net.network));
+      if (life === 1) assert.ok((await desk.answer(write())).ok);
+      const browse: RegisterRequest = { kind: "browse", epoch: 0, nonce, prefix: "", after: "" };
+      const page = await desk.answer(encodeRequest(browse));
+      assert.ok(page.ok && Buffer.from(page.value).includes("4711"));
+      const odd = await desk.answer(Uint8Array.of(1, 2, 3));
+      assert.ok(!odd.ok && /MALFORMED|NOT_CANONICAL/.test(odd.error.code));
+      await desk.stop();
+      await store.close();
+    }
+  });
+
+  test("waiting for a change ends with the change, a time-out or a signal", async () => {
+    const changes = new Changes();
+    let id = 0;
+    const waiting = changes.until("a", () => id > 0, { ms: 60_000 });
+    const other = changes.until("b", () => false, { ms: 30 });
+    changes.notify("a");
+    assert.ok(await isPending(waiting));
+    id++;
+    changes.notify("b");
+    assert.ok(await isPending(waiting));
+    changes.notify("a");
+    await Promise.all([waiting, other]);
+    const stop = new AbortController();
+    const called = changes.until("a", () => false, { ms: 60_000, signal: stop.signal });
+    stop.abort();
+    await called;
+  });
+});

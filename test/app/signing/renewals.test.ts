@@ -1,0 +1,206 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
+import { Renewals } from "../../../src/app/host/signing/renewals.ts";
+import type { SignedChanges } from "../../../src/app/host/signing/signed-files.ts";
+import { type Digest, defined } from "../../../src/core/base/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import {
+  type Change,
+  DirectoryStore,
+  type Leaf,
+  leavesOf,
+  lookup,
+  type SigningRule,
+  stateKeys,
+  writeRule,
+} from "../../../src/core/mirror/index.ts";
+import { JointWorld, timeUp } from "../../support/mirror/threshold-world.ts";
+import { until } from "../../support/until.ts";
+
+/** Hosts with files that were there before the writers had to sign them. */
+class Before {
+  readonly world = new JointWorld(4);
+  readonly #contents = new Map<Digest, Uint8Array>();
+  /** Paths of which the log complains. */
+  readonly complaints: string[] = [];
+  /** What happens while the writers sign. */
+  meanwhile: () => void = () => undefined;
+
+  constructor() {
+    this.world.change({ kind: "joint-key", name: "archive" });
+    this.world.talk();
+  }
+
+  change(path: string, text: string): Change {
+    const bytes = Buffer.from(text);
+    const digest = sha256(bytes);
+    this.#contents.set(digest, bytes);
+    const leaf = { kind: "file", digest, size: bytes.length, executable: false } as const;
+    return { path, leaf, expect: "anything" };
+  }
+
+  publish(...changes: readonly Change[]): void {
+    this.world.publish(this.world.update("files", changes));
+  }
+
+  get #directories(): DirectoryStore {
+    const { data } = this.world;
+    return new DirectoryStore(
+      (root) => data.get(stateKeys.node(root)),
+      () => undefined,
+    );
+  }
+
+  get files(): Readonly<Record<string, string>> {
+    const found = lookup(this.#directories, this.world.state.trees, ["files"]);
+    assert.ok(found?.kind === "directory");
+    const textOf = (leaf: Leaf): string =>
+      leaf.kind === "file" ? Buffer.from(this.#contents.get(leaf.digest) ?? "").toString() : "";
+    const leaves = [...leavesOf(this.#directories, found.root)];
+    return Object.fromEntries(leaves.map(({ path, leaf }) => [path, textOf(leaf)]));
+  }
+
+  /** Has all files signed that lack a signature. The signatures are false, which nobody checks here. */
+  look(): void {
+    const { world } = this;
+    const publicKey = defined(world.state.jointKeys.get("archive")?.publicKey, "a key");
+    const named = { name: "archive", publicKey, createdS: 0, number: undefined };
+    const signing = {
+      keys: new Map([[publicKey, named]]),
+      get nowMs() {
+        return world.state.tsMs;
+      },
+      signMany: async (_: string, messages: readonly Uint8Array[]) => {
+        this.meanwhile();
+        return messages.map(() => new Uint8Array(64));
+      },
+    };
+    const publisher = {
+      publish: async ({ signed }: { readonly signed: SignedChanges }) => {
+        for (const { digest, bytes } of signed.blobs) this.#contents.set(digest, bytes);
+        // The writers would publish it without waiting for themselves.
+        world.publish(world.update("files", signed.changes));
+        world.nowMs += 2000;
+        world.order(timeUp);
+      },
+    };
+    const read = async (digest: Digest): Promise<Uint8Array> =>
+      this.#contents.get(digest) ?? new Uint8Array(0);
+    const lend = async function* (digest: Digest): AsyncGenerator<Uint8Array> {
+      yield await read(digest);
+    };
+    const directories = (): DirectoryStore => this.#directories;
+    const of = {
+      role: {
+        get state() {
+          return world.state;
+        },
+      },
+      archive: {
+        get directories() {
+          return directories();
+        },
+      },
+      store: { state: { get: (key: string) => world.data.get(key) }, blobs: { read } },
+      log: { warn: ({ path = "" }: { readonly path?: string }) => this.complaints.push(path) },
+    };
+    new Renewals(
+      of as unknown as ConstructorParameters<typeof Renewals>[0],
+      {
+        signing,
+        publisher,
+        hashes: new ContentHashes({ lend }),
+      } as unknown as ConstructorParameters<typeof Renewals>[1],
+    ).look();
+  }
+}
+
+test("a file that somebody replaces while the writers sign the old one stays new", async () => {
+  const before = new Before();
+  const { world } = before;
+  before.publish(before.change("a", "old"), before.change("b", "old"));
+  const rule = writeRule({ form: "minisign", tree: "files", path: ["*"], patienceS: 1 });
+  const publishers = [defined(world.state.jointKeys.get("archive")?.publicKey, "a key")];
+  world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
+  let isReplaced = false;
+  before.meanwhile = () => {
+    if (isReplaced) return;
+    isReplaced = true;
+    before.publish(before.change("a", "new"));
+    world.nowMs += 2000;
+    world.order(timeUp);
+    assert.equal(before.files["a"], "new");
+  };
+  before.look();
+  const isDone = async (): Promise<boolean> => "b.minisig" in before.files && isReplaced;
+  await until(isDone, 10_000, "the files are signed");
+  assert.deepEqual([before.files["a"], before.files["b"]], ["new", "old"]);
+});
+
+test("a file that cannot be signed is tried once, and the others are signed", async () => {
+  const before = new Before();
+  const { world } = before;
+  before.publish(before.change("a", "no newline"), before.change("b", "a text\n"));
+  const rule = writeRule({ form: "signify", tree: "files", path: ["*"], patienceS: 1 });
+  const publishers = [defined(world.state.jointKeys.get("archive")?.publicKey, "a key")];
+  world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
+  before.look();
+  await until(async () => "b.sig" in before.files, 10_000, "the other one is signed");
+  // Whatever it would try again, it does so in the next turns of the event loop.
+  for (let i = 0; i < 100; i++) await new Promise((done) => setImmediate(done));
+  assert.deepEqual(before.complaints, ["a"]);
+});
+
+/** Has these files signed, and waits until `isDone` and whatever follows in the next turns of the event loop. */
+async function signed(
+  before: Before,
+  rules: readonly SigningRule[],
+  isDone: () => boolean,
+): Promise<void> {
+  const { world } = before;
+  const publishers = [defined(world.state.jointKeys.get("archive")?.publicKey, "a key")];
+  const trees = rules.map(writeRule);
+  world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees });
+  before.look();
+  await until(async () => isDone(), 10_000, "the files are signed");
+  for (let i = 0; i < 100; i++) await new Promise((done) => setImmediate(done));
+  assert.deepEqual(before.complaints, []);
+}
+
+const all = { tree: "files", path: ["*"] };
+
+test("a second form is added to files of which some are signed already", async () => {
+  const before = new Before();
+  before.publish(before.change("a", "a"), before.change("b", "b"));
+  await signed(before, [{ ...all, form: "ssh", path: ["a"] }], () => "a.sshsig" in before.files);
+  const both = (["ssh", "minisign"] as const).map((form) => ({ ...all, form }));
+  await signed(before, both, () => "b.minisig" in before.files);
+  const names = ["a", "a.minisig", "a.sshsig", "b", "b.minisig", "b.sshsig"];
+  assert.deepEqual(Object.keys(before.files).sort(), names);
+});
+
+test("files with two forms that updates do not wait for are signed once", async () => {
+  const before = new Before();
+  before.publish(before.change("a", "a"), before.change("b", "b"));
+  const ssh = { ...all, form: "ssh", patienceS: 1 } as const;
+  await signed(before, [ssh], () => "b.sshsig" in before.files);
+  const { height } = before.world.state;
+  const both = [ssh, { ...all, form: "minisign", patienceS: 1 }] as const;
+  await signed(before, both, () =>
+    ["a.minisig", "b.minisig"].every((name) => name in before.files),
+  );
+  // One height for the rules, and one for each group of files.
+  assert.equal(before.world.state.height, height + 3);
+});
+
+test("without --days, a Release file gets its other signature again", async () => {
+  const before = new Before();
+  before.publish(before.change("Release", "Suite: a\n"));
+  const rule = { form: "openpgp", tree: "files", path: ["Release"] } as const;
+  await signed(before, [{ ...rule, days: 7 }], () => "InRelease" in before.files);
+  assert.match(before.files["InRelease"] ?? "", /Valid-Until/);
+  assert.ok(!("Release.gpg" in before.files));
+  await signed(before, [rule], () => "Release.gpg" in before.files);
+  assert.doesNotMatch(before.files["InRelease"] ?? "", /Valid-Until/);
+});

@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { test } from "node:test";
+import { planOf, World } from "../../../sim/index.ts";
+import { NewsAsker } from "../../../src/app/host/sync/index.ts";
+import { Prng } from "../../../src/core/base/index.ts";
+import { Following, noProgress } from "../../../src/core/broadcast/index.ts";
+import { encode } from "../../../src/core/codec/index.ts";
+
+const { network } = new World(planOf(1, { n: 4 }));
+const silent = (): void => undefined;
+
+test("a host that knows of later batches waits at no source that lacks them", async () => {
+  const nothing = encode([network.consensus.rangeValue({ commits: [], voters: [] }), null]);
+  const asked = new Set<number>();
+  const events = new EventEmitter();
+  const servers = [0, 1].map((i) =>
+    createServer(({ url = "" }, response) => {
+      asked.add(i);
+      if (asked.size === 2) events.emit("both");
+      // Otherwise the request stays open, as if news could still come.
+      if (new URL(url, "http://host").searchParams.get("wait") === "0") response.end(nothing);
+    }).listen(0, "127.0.0.1"),
+  );
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  const ports = servers.map((server) => (server.address() as AddressInfo).port);
+  const anchors = ports.map((port) => `http://127.0.0.1:${port}`);
+  const asker = new NewsAsker({
+    broadcast: new Following({ anchors, random: new Prng(1), atOnce: 1 }),
+    taker: {
+      protocol: network.consensus,
+      progress: noProgress,
+      stage: "epoch=2",
+      mayAsk: true,
+      isReady: true,
+      isBehind: true,
+      take: () => assert.fail("there are no news"),
+      onNothing: silent,
+      onSilence: () => assert.fail("each source answers"),
+      onFalse: (_, fault) => assert.fail(fault.detail),
+      onNobody: silent,
+    },
+    log: { debug: silent, info: silent, warn: silent, error: silent },
+    neighbours: undefined,
+  });
+  try {
+    asker.look();
+    await once(events, "both", { signal: AbortSignal.timeout(15_000) });
+  } finally {
+    await asker.stop();
+    for (const server of servers) {
+      server.closeAllConnections();
+      server.close();
+    }
+  }
+});

@@ -1,0 +1,40 @@
+import assert from "node:assert/strict";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { mock, test } from "node:test";
+import type { SnapshotFiles } from "../../../src/app/host/store/index.ts";
+import { SnapshotFetcher } from "../../../src/app/host/sync/index.ts";
+import { encodeSnapshotList, snapshotRef } from "../../../src/core/mirror/index.ts";
+
+test("a transfer continues after stored pieces, however long it took to verify them", async () => {
+  const pieces = Array.from({ length: 8 }, (_, i) => Buffer.from(`piece ${i}`));
+  const list = encodeSnapshotList({ epoch: 1, pieces: pieces.map(snapshotRef) });
+  // The transfer begins with the last piece. The first one is missing.
+  const [missing = list, ...others] = pieces;
+  const stored = new Map([list, ...others].map((bytes) => [snapshotRef(bytes).digest, bytes]));
+  let nowMs = Date.now();
+  const clock = mock.method(Date, "now", () => nowMs);
+  const files = {
+    read: async ({ digest }: { readonly digest: string }) => {
+      const found = stored.get(digest as never);
+      if (found !== undefined) nowMs += 20_000;
+      return found;
+    },
+    put: async ({ digest }: { readonly digest: never }, bytes: Uint8Array) =>
+      void stored.set(digest, bytes),
+  };
+  const server = createServer((_, response) => void response.end(missing));
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  try {
+    const by = { servers: () => [url], signal: new AbortController().signal };
+    const offer = { ...snapshotRef(list), epoch: 1 };
+    const fetcher = new SnapshotFetcher(offer, { ...by, files: files as unknown as SnapshotFiles });
+    assert.equal(await fetcher.run(), true);
+    assert.ok(stored.has(snapshotRef(missing).digest));
+  } finally {
+    clock.mock.restore();
+    server.closeAllConnections();
+    server.close();
+  }
+});

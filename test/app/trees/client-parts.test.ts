@@ -1,0 +1,351 @@
+import assert from "node:assert/strict";
+import { lstatSync } from "node:fs";
+import {
+  chmod,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rm,
+  symlink,
+  utimes,
+  writeFile,
+} from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { crc32 } from "node:zlib";
+import fc from "fast-check";
+import {
+  isLikeLocal,
+  overlapOf,
+  type Plan,
+  planPublish,
+  ScanCache,
+  scanDirectory,
+} from "../../../src/app/client/trees/index.ts";
+import { rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
+import { ServerPool } from "../../../src/app/client/trees/read/server-pool.ts";
+import { CodedError, type Digest, Prng } from "../../../src/core/base/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import { DirectoryStore, differences, type Leaf } from "../../../src/core/mirror/index.ts";
+
+const chunkBytes = 8;
+
+function sumsOf(bytes: Uint8Array): number[] {
+  const sums: number[] = [];
+  for (let at = 0; at < bytes.length; at += chunkBytes)
+    sums.push(crc32(bytes.subarray(at, at + chunkBytes)));
+  return sums;
+}
+
+describe("the overlap of a file with its earlier version", () => {
+  const overlap = (remote: Uint8Array, local: Uint8Array) =>
+    overlapOf(
+      { size: remote.length, chunkBytes, sums: sumsOf(remote) },
+      {
+        size: local.length,
+        read: async (start, end) => {
+          assert.ok(start >= 0 && end <= local.length && start <= end, `${start} to ${end}`);
+          return local.subarray(start, end);
+        },
+      },
+    );
+
+  test("the reported common prefix and suffix are equal and do not overlap", async () => {
+    // Few distinct bytes, or only one, so that chunks repeat.
+    const some = fc.uint8Array({ maxLength: 300, max: 1 });
+    const bytes = fc.oneof(
+      some,
+      fc.nat(300).map((length) => new Uint8Array(length)),
+    );
+    await fc.assert(
+      fc.asyncProperty(bytes, bytes, async (remote, local) => {
+        const { prefix, suffix } = await overlap(remote, local);
+        assert.ok(prefix + suffix <= Math.min(remote.length, local.length));
+        assert.deepEqual(remote.subarray(0, prefix), local.subarray(0, prefix));
+        assert.deepEqual(
+          remote.subarray(remote.length - suffix),
+          local.subarray(local.length - suffix),
+        );
+      }),
+      { numRuns: 500 },
+    );
+  });
+
+  test("an edit leaves at most two chunks more to upload than it added", async () => {
+    const whole = Buffer.from(Array.from({ length: 300 }, (_, i) => (i * 37 + (i >> 3)) % 251));
+    const changes: Record<string, Buffer> = {
+      insertion: Buffer.concat([whole.subarray(0, 150), Buffer.from("new"), whole.subarray(150)]),
+      append: Buffer.concat([whole, Buffer.from("more")]),
+      cut: whole.subarray(0, 200),
+      patch: Buffer.concat([whole.subarray(0, 100), Buffer.from("x"), whole.subarray(101)]),
+      same: whole,
+    };
+    for (const [name, changed] of Object.entries(changes)) {
+      const { prefix, suffix } = await overlap(whole, changed);
+      const added = Math.max(0, changed.length - whole.length);
+      assert.ok(changed.length - prefix - suffix <= added + 2 * chunkBytes, name);
+    }
+  });
+});
+
+describe("the scan cache", () => {
+  let directory: string;
+  let caches: string;
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), "smalti-scan-"));
+    caches = await mkdtemp(join(tmpdir(), "smalti-caches-"));
+  });
+  afterEach(async () => {
+    for (const path of [directory, caches]) await rm(path, { recursive: true, force: true });
+  });
+
+  const wrong = sha256(Buffer.from("never in a file"));
+  const longAgo = (): Date => new Date(Date.now() - 60_000);
+
+  /** Saves a cache with `digest` for the current `file`, `laterMs` after the last change of the file. */
+  async function remember(digest: Digest, laterMs: number): Promise<void> {
+    const cache = await ScanCache.open(caches, directory);
+    const stat = lstatSync(join(directory, "file"));
+    cache.noteFile("file", stat, {
+      kind: "file",
+      digest,
+      size: stat.size,
+      executable: false,
+    });
+    const now = Date.now;
+    Date.now = () => Math.ceil(stat.ctimeMs) + laterMs;
+    await cache.save().finally(() => {
+      Date.now = now;
+    });
+  }
+
+  async function digestNow(): Promise<string> {
+    const cache = await ScanCache.open(caches, directory);
+    const { leaf } = (await scanDirectory(directory, { cache })).get("file") ?? assert.fail();
+    assert.equal(leaf.kind, "file");
+    return leaf.kind === "file" ? leaf.digest : "";
+  }
+
+  test("an unchanged file is not read again", async () => {
+    await writeFile(join(directory, "file"), "one");
+    await remember(wrong, 10_000);
+    assert.equal(await digestNow(), wrong);
+  });
+
+  test("a file is read again if it changed, or may have changed after it was read", async () => {
+    const file = join(directory, "file");
+    const right = sha256(Buffer.from("two"));
+    await writeFile(file, "one");
+    await utimes(file, longAgo(), longAgo());
+    await remember(wrong, 10_000);
+    await writeFile(file, "two");
+    await utimes(file, longAgo(), longAgo());
+    assert.equal(await digestNow(), right, "same size, modification time set back");
+
+    await remember(wrong, 10_000);
+    await chmod(file, 0o755);
+    assert.equal(await digestNow(), right, "another mode");
+
+    await remember(wrong, 100);
+    assert.equal(await digestNow(), right, "cached right after it was written");
+  });
+
+  test("an invalid cache file is ignored", async () => {
+    await writeFile(join(directory, "file"), "one");
+    await remember(wrong, 10_000);
+    const cache = await ScanCache.open(caches, directory);
+    const known = cache.leafOf("file", lstatSync(join(directory, "file")));
+    assert.equal(known?.digest, wrong);
+    const [name = ""] = await readdir(caches);
+    for (const text of ["", "{", "[]", "null", '{"version":1}', '{"version":1,"writtenMs":9e15}']) {
+      await writeFile(join(caches, name), text);
+      assert.equal(await digestNow(), sha256(Buffer.from("one")), text);
+      await rm(join(caches, name), { force: true });
+    }
+  });
+
+  test("the cache of version 3 is still used, and no list with a damaged row", async () => {
+    await writeFile(join(directory, "file"), "one");
+    await remember(wrong, 10_000);
+    const file = join(caches, (await readdir(caches))[0] ?? "");
+    const saved = JSON.parse(await readFile(file, "utf8"));
+    const older = { ...saved, version: 3, files: Object.fromEntries(saved.files) };
+    await writeFile(file, JSON.stringify(older));
+    assert.equal(await digestNow(), wrong);
+    for (const row of [null, 1, [], ["other"], [1, saved.files[0][1]]]) {
+      await writeFile(file, JSON.stringify({ ...saved, files: [...saved.files, row] }));
+      assert.equal(await digestNow(), sha256(Buffer.from("one")), JSON.stringify(row));
+    }
+  });
+
+  type Leaves = Awaited<ReturnType<typeof scanDirectory>>;
+
+  /** Scans and saves like a run ten seconds after the last change. */
+  async function nextRun(
+    keepsRoot: boolean,
+  ): Promise<{ readonly cache: ScanCache; readonly local: Leaves }> {
+    const cache = await ScanCache.open(caches, directory);
+    const local = await scanDirectory(directory, { cache });
+    const now = Date.now;
+    Date.now = () => now() + 10_000;
+    try {
+      await cache.save();
+      if (keepsRoot) await cache.saveRoot(local);
+    } finally {
+      Date.now = now;
+    }
+    return { cache, local };
+  }
+
+  const change: readonly ((path: string, text: string) => Promise<unknown>)[] = [
+    (path, text) => rm(path, { force: true }).then(() => writeFile(path, text)),
+    (path) => rm(path, { force: true }),
+    (path, text) => rm(path, { force: true }).then(() => symlink(text, path)),
+    (path) => chmod(path, 0o755).catch(() => undefined),
+    (path) => utimes(path, longAgo(), longAgo()).catch(() => undefined),
+  ];
+
+  test("the differences to the last run's tree equal those of the trees", async () => {
+    const random = new Prng(7);
+    for (const name of ["a", "b"]) await mkdir(join(directory, name));
+    let before: Leaves = new Map();
+    const counts = { told: 0, changed: 0 };
+    for (let run = 0; run < 60; run++) {
+      for (let i = random.below(6); i > 0; i--) {
+        const path = join(directory, ["a", "b"][random.below(2)] ?? "", `${random.below(6)}`);
+        await change[random.below(change.length)]?.(path, `text ${random.below(3)}`);
+      }
+      const { cache, local } = await nextRun(true);
+      const nodes = new Map<Digest, Uint8Array>();
+      const [from, to] = [rootOfLeaves(before, nodes), rootOfLeaves(local, nodes)];
+      const store = new DirectoryStore(
+        (root) => nodes.get(root),
+        () => undefined,
+      );
+      const told = cache.differencesTo(from, local);
+      if (from !== undefined) {
+        assert.deepEqual(told, [...differences(store, { before: from, after: to })], `run ${run}`);
+        counts.told++;
+        counts.changed += told?.length ?? 0;
+      }
+      assert.equal(cache.differencesTo(to === from ? undefined : to, local), undefined);
+      before = local;
+    }
+    assert.ok(counts.told > 40 && counts.changed > 40, JSON.stringify(counts));
+  });
+
+  test("differences are known only to the root of the saved rows", async () => {
+    await writeFile(join(directory, "file"), "one");
+    const { local } = await nextRun(true);
+    const root = rootOfLeaves(local);
+    assert.deepEqual((await nextRun(true)).cache.differencesTo(root, local), []);
+    await writeFile(join(directory, "file"), "three");
+    // This run was interrupted: it saved its rows, but not its root.
+    await nextRun(false);
+    const { cache, local: now } = await nextRun(false);
+    assert.equal(cache.differencesTo(root, now), undefined);
+    assert.equal(cache.differencesTo(rootOfLeaves(now), now), undefined);
+  });
+
+  test("a root that includes a file which grew during the scan is not saved", async () => {
+    await writeFile(join(directory, "file"), "one");
+    const { local } = await nextRun(false);
+    const grown: Leaf = { kind: "file", digest: wrong, size: 9, executable: false };
+    const all = new Map([...local, ["grown", { leaf: grown, file: "" }] as const]);
+    await (await nextRun(false)).cache.saveRoot(all);
+    assert.equal((await nextRun(false)).cache.differencesTo(rootOfLeaves(all), local), undefined);
+    await (await nextRun(false)).cache.saveRoot(local);
+    assert.deepEqual((await nextRun(false)).cache.differencesTo(rootOfLeaves(local), local), []);
+  });
+
+  test("a published tree equals the directory unless it kept files or skipped a height", () => {
+    const before: Leaf = { kind: "link", target: "there" };
+    const plan = (isDelete: boolean): Plan =>
+      planPublish({
+        tree: "t",
+        baseHeight: 6,
+        differences: [{ path: "gone", before, after: undefined }],
+        delete: isDelete,
+      });
+    assert.equal(isLikeLocal(plan(true), 7), true);
+    assert.equal(isLikeLocal(plan(true), 8), false);
+    assert.equal(isLikeLocal(plan(true), undefined), false);
+    assert.equal(isLikeLocal(plan(false), 7), false);
+  });
+
+  test("the working directory is scanned like any other", async () => {
+    await mkdir(join(directory, "sub"));
+    for (const path of ["x", "sub/x", "sub/only"]) await writeFile(join(directory, path), path);
+    const before = process.cwd();
+    process.chdir(directory);
+    try {
+      for (const way of [".", "./", "./sub/..", directory, `${directory}/`]) {
+        const found = await scanDirectory(way);
+        assert.deepEqual([...found.keys()], ["sub/only", "sub/x", "x"], way);
+        for (const [path, { leaf }] of found)
+          assert.equal(leaf.kind === "file" && leaf.digest, sha256(Buffer.from(path)), way);
+      }
+    } finally {
+      process.chdir(before);
+    }
+  });
+});
+
+test("a hanging server does not delay the answer of another", async () => {
+  const servers = ["http://a.invalid", "http://b.invalid"];
+  const pool = new ServerPool({ servers });
+  const answer = async (server: string): Promise<{ ok: true; value: string }> => {
+    await sleep(server.includes("//a.") ? 30_000 : 300, undefined, { ref: false });
+    return { ok: true, value: server };
+  };
+  const keepAlive = setInterval(() => undefined, 1000);
+  const value = await pool.first("a thing", answer, { hedgeMs: 100 });
+  clearInterval(keepAlive);
+  assert.equal(value, servers[1], "it waited for the hanging server");
+});
+
+test("a server is left for being slow only while another one may be faster", async () => {
+  const pool = new ServerPool({ servers: ["http://a.invalid", "http://b.invalid"] });
+  const asked: string[] = [];
+  /** One server sends 20 bytes per millisecond, the other one 1.2: it wants to hold the client back. */
+  const get = (server: string) => {
+    asked.push(`${server.at(7)}${pool.pace}`);
+    const rate = server === "http://b.invalid" ? 20 : 1.2;
+    if (rate < pool.pace) throw new CodedError("TOO_SLOW", `${rate} kB/s`);
+    return Promise.resolve({ ok: true as const, value: server });
+  };
+  assert.equal(await pool.first("a file", get), "http://b.invalid");
+  assert.deepEqual(asked.splice(0), ["a64", "b64", "a16", "b16"]);
+  assert.equal(await pool.first("the next file", get), "http://b.invalid");
+  const never = () => Promise.reject(new CodedError("TOO_SLOW", "nothing"));
+  await assert.rejects(pool.first("a file", never), /nothing/);
+});
+
+test("silence is no slow line", async () => {
+  const pool = new ServerPool({ servers: ["http://a.invalid"] });
+  let asked = 0;
+  const silent = () => {
+    asked++;
+    return Promise.reject(new CodedError("SILENT", "no answer within 15000 ms"));
+  };
+  await assert.rejects(pool.first("a file", silent), /no answer/);
+  assert.deepEqual([asked, pool.pace], [1, 64]);
+});
+
+test("a slow server is not blamed for the failure of its cancelled request", async () => {
+  const pool = new ServerPool({ servers: ["http://slow.invalid", "http://quick.invalid"] });
+  const value = await pool.first(
+    "a thing",
+    (server, signal) =>
+      server.includes("quick")
+        ? Promise.resolve({ ok: true as const, value: server })
+        : new Promise((_, reject) => signal.addEventListener("abort", () => reject(new Error()))),
+    { hedgeMs: 1 },
+  );
+  assert.equal(value, "http://quick.invalid");
+  await new Promise(setImmediate);
+  assert.equal(pool.isAvoided("http://slow.invalid"), false);
+});

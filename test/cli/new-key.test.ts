@@ -1,0 +1,25 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  type KeyRequest,
+  refuseRepeat,
+  waitingText,
+} from "../../src/cli/threshold-keys/new-key.ts";
+
+const create: KeyRequest = { name: "k", command: "create", allowsAbsent: false };
+const repeat: KeyRequest = { ...create, allowsAbsent: true };
+const imports = [create, repeat].map((request): KeyRequest => ({ ...request, command: "import" }));
+
+test("only a waiting key create without --allow-absent advises that flag", () => {
+  assert.match(waitingText(create, ["w3"]), /waiting for w3 .*--allow-absent/);
+  for (const request of [repeat, ...imports])
+    assert.doesNotMatch(waitingText(request, ["w3"]), /--allow-absent/);
+});
+
+test("only key create --allow-absent may name an unfinished key", () => {
+  refuseRepeat(repeat, false);
+  assert.throws(() => refuseRepeat(repeat, true), /there is a key k already/);
+  assert.throws(() => refuseRepeat(create, false), /still making key k.*--allow-absent/);
+  for (const request of imports)
+    assert.throws(() => refuseRepeat(request, false), /still making key k; see: smalti key ls$/);
+});

@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { limits } from "../../../src/core/base/index.ts";
+import type { Signer } from "../../../src/core/crypto/index.ts";
+import { PublishingBudget } from "../../../src/core/mirror/update/commit-budget.ts";
+import { fakeSigner } from "../../support/consensus/dag-world.ts";
+import { held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
+
+describe("what one commit may publish", () => {
+  const [admin, alice, bob] = [fakeSigner("admin"), fakeSigner("alice"), fakeSigner("bob")];
+
+  test("a commit publishes one longest list per publisher, and refuses the others as busy", () => {
+    const replica = new Replica(admin, [alice, bob]);
+    // These updates claim lists of almost 256 MiB. Those that get room turn out to be malformed.
+    const tooLong = limits.changeListBytesMax - 1000;
+    const of = (signer: Signer, count: number) =>
+      Array.from({ length: count }, () => update(replica, signer, [put("a", "1")], { tooLong }));
+    const all = [...of(alice, 3), ...of(bob, 2)];
+    replica.run(all.map(({ message }) => message));
+    const ids = all.map(({ id }) => id);
+    replica.run([held(0, ...ids), held(1, ...ids)]);
+    replica.run([held(2, ...ids)]);
+    assert.deepEqual(replica.outcomes(), ["malformed", "busy", "busy", "malformed", "busy"]);
+    const later = update(replica, alice, [put("a", "1")]);
+    replica.run([later.message, ...[0, 1, 2].map((author) => held(author, later.id))]);
+    assert.equal(replica.outcomes().at(-1), "published", "the next commit has room again");
+  });
+
+  test("all publishers of a commit share the room of two; the next commit has room again", () => {
+    const signers = Array.from({ length: 4 }, (_, i) => fakeSigner(`p${i}`));
+    const replica = new Replica(admin, signers);
+    const tooLong = limits.changeListBytesMax - 1000;
+    const all = signers.map((signer) => update(replica, signer, [put("a", "1")], { tooLong }));
+    replica.run(all.map(({ message }) => message));
+    const ids = all.map(({ id }) => id);
+    for (const author of [0, 1, 2]) replica.run([held(author, ...ids)]);
+    assert.deepEqual(replica.outcomes(), ["malformed", "malformed", "busy", "busy"]);
+  });
+
+  test("the number of changes is bounded, not only the bytes", () => {
+    const room = new PublishingBudget();
+    assert.ok(room.takeChanges(alice.publicKey, limits.changesMax));
+    assert.ok(!room.takeChanges(alice.publicKey, 1));
+    assert.ok(room.takeChanges(bob.publicKey, limits.changesMax));
+    assert.ok(!room.takeChanges(admin.publicKey, 1));
+    assert.ok(room.takeBytes(alice.publicKey, 7));
+  });
+});

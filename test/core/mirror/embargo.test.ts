@@ -1,0 +1,429 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { describe, it } from "node:test";
+import { encodeEvidence, judge } from "../../../src/core/accountability/index.ts";
+import { Author, type Digest, defined, limits } from "../../../src/core/base/index.ts";
+import { type Network, networkOf } from "../../../src/core/committee/index.ts";
+import { Ed25519Verifier, sha256 } from "../../../src/core/crypto/index.ts";
+import { dag } from "../../../src/core/dag/index.ts";
+import {
+  type Change,
+  changesDigest,
+  contentKeyOf,
+  DirectoryStore,
+  decodeSeal,
+  decodeState,
+  EncodedChanges,
+  encodeChanges,
+  encodeHeld,
+  encodeState,
+  lookup,
+  type MirrorEvent,
+  type MirrorState,
+  messageKinds,
+  newEmbargo,
+  newTime,
+  type OrderedMessage,
+  readShareWord,
+  releasedMark,
+  type SignedUpdate,
+  signDealt,
+  signShown,
+  signUpdate,
+  stateKeys,
+} from "../../../src/core/mirror/index.ts";
+import { initialState, mirrorConfigOf } from "../../../src/core/replica/index.ts";
+import { type LoadedKey, newKey } from "../../../src/io/files/index.ts";
+import { executeWhole } from "../../support/mirror/execute.ts";
+
+type Key = Pick<LoadedKey, "publicKey" | "signer" | "seed">;
+
+const verifier = new Ed25519Verifier();
+const publisher = newKey();
+const startMs = Date.UTC(2027, 0, 5);
+const hourMs = 3_600_000;
+
+function found(
+  n: number,
+  trees: readonly string[] = ["*"],
+): { readonly network: Network; readonly blocks: readonly Key[] } {
+  const blocks = Array.from({ length: n }, newKey);
+  const made = networkOf(
+    {
+      ...{ name: "embargo", timeMs: startMs },
+      faults: { n, f: Math.floor((n - 1) / 3), c: 0, k: 0 },
+      consensus: { algorithm: dag.name, parameters: { rule: "three", leadersPerRound: 1 } },
+      writers: blocks.map(({ publicKey }, i) => ({
+        ...{ name: `w${i}`, address: `w${i}:1`, http: `http://w${i}` },
+        ...{ nodeKey: newKey().publicKey, blockKey: publicKey, cosignKey: newKey().publicKey },
+      })),
+      administrators: [newKey().publicKey],
+      publishers: [{ key: publisher.publicKey, name: "p", trees }],
+      embargoes: true,
+    },
+    [dag],
+  );
+  assert.ok(made.ok);
+  return { network: made.value, blocks };
+}
+
+/** The state machine of a network of four writers, and what they order. */
+class Mirror {
+  readonly network: Network;
+  readonly blocks: readonly Key[];
+  readonly data = new Map<string, Uint8Array>();
+  readonly lists = new Map<Digest, Uint8Array>();
+  state: MirrorState;
+  events: MirrorEvent[] = [];
+
+  constructor(trees?: readonly string[]) {
+    const { network, blocks } = found(4, trees);
+    this.network = network;
+    this.blocks = blocks;
+    this.state = initialState(network);
+  }
+
+  /** Orders messages at a time after the beginning. */
+  order(atMs: number, ...messages: readonly OrderedMessage[]): readonly MirrorEvent[] {
+    const index = this.state.commit.index + 1;
+    const tsMs = startMs + atMs;
+    const digest = sha256(Buffer.from(`${index}`));
+    const done = executeWhole(
+      // What a restart reads must do as well.
+      this.#restarted(),
+      { index, digest, tsMs, applications: 0, messages },
+      {
+        view: {
+          get: (key) => this.data.get(key),
+          changes: (list) => new EncodedChanges(defined(this.lists.get(list), "list")),
+        },
+        config: mirrorConfigOf(this.network, verifier),
+      },
+    );
+    this.state = done.state;
+    for (const [key, value] of done.writes)
+      if (value === undefined) this.data.delete(key);
+      else this.data.set(key, value);
+    this.events = [...done.events];
+    return done.events;
+  }
+
+  #restarted(): MirrorState {
+    const read = decodeState(encodeState(this.state));
+    assert.ok(read.ok);
+    assert.deepEqual(read.value.embargoes, this.state.embargoes);
+    return read.value;
+  }
+
+  update(tree: string, change: Change, embargo?: Uint8Array): SignedUpdate {
+    const bytes = encodeChanges({ tree, baseHeight: 0, changes: [change] });
+    const digest = changesDigest(bytes);
+    this.lists.set(digest, bytes);
+    const nonce = randomBytes(16).toString("hex");
+    const changes = { digest, bytes: bytes.length };
+    const { group } = this.network;
+    const of = { group, publisher: publisher.publicKey, tree, changes, nonce };
+    return signUpdate({ ...of, ...(embargo === undefined ? {} : { embargo }) }, publisher.signer);
+  }
+
+  /** Orders an update that three writers hold. */
+  publish(atMs: number, update: SignedUpdate): string | undefined {
+    const held = [0, 1, 2].map((author) =>
+      message(messageKinds.held, encodeHeld([update.id]), author),
+    );
+    this.order(atMs, message(messageKinds.update, update.wire), ...held);
+    return this.outcomeOf(update.id);
+  }
+
+  outcomeOf(id: Digest): string | undefined {
+    return this.events.flatMap((event) =>
+      event.type === "finished" && event.id === id ? [event.outcome] : [],
+    )[0];
+  }
+
+  has(tree: string): boolean {
+    const store = new DirectoryStore(
+      (root) => this.data.get(stateKeys.node(root)),
+      () => undefined,
+    );
+    return lookup(store, this.state.trees, [tree]) !== undefined;
+  }
+
+  get only(): readonly [
+    Digest,
+    MirrorState["embargoes"] extends ReadonlyMap<Digest, infer E> ? E : never,
+  ] {
+    return defined([...this.state.embargoes][0], "an embargo");
+  }
+
+  /** What a writer says about its share: shows it, or deals it to the writers of this network. */
+  word(number: number, to?: Network, by = defined(this.blocks[number - 1], "key")): OrderedMessage {
+    const [id, { about, epoch }] = this.only;
+    const seal = decodeSeal(defined(this.data.get(stateKeys.seal(id)), "seal"));
+    const { group } = this.network;
+    const own = { group, about, epoch, number, share: defined(seal.shares[number - 1], "share") };
+    const wire =
+      to === undefined
+        ? signShown(own, by, randomBytes)
+        : signDealt(own, by, { to: to.configuration, random: randomBytes });
+    return message(messageKinds.share, wire, number - 1);
+  }
+}
+
+const message = (kind: number, bytes: Uint8Array, author = 0): OrderedMessage => ({
+  ...{ kind, bytes, author: Author(author) },
+});
+const link = (path: string): Change => ({
+  path,
+  leaf: { kind: "link", target: "x" },
+  expect: "anything",
+});
+const deletion: Change = { path: "0", leaf: undefined, expect: "anything" };
+const sealedTree = "alpha~0123abcd";
+
+/** Publishes sealed content whose embargo ends an hour after the beginning. */
+function embargoed(mirror: Mirror, updates?: readonly Uint8Array[]) {
+  const release = mirror.update("alpha", link("released"), releasedMark);
+  const removal = mirror.update(sealedTree, deletion, releasedMark);
+  const sealing = newEmbargo(randomBytes);
+  const { network } = mirror;
+  const terms = sealing.terms(
+    {
+      ...{ group: network.group, publisher: publisher.publicKey, tree: sealedTree },
+      ...{ untilMs: startMs + hourMs, configuration: network.configuration },
+    },
+    updates ?? [release.wire, removal.wire],
+  );
+  const update = mirror.update(sealedTree, link("0"), terms);
+  return { release, removal, sealing, terms, update };
+}
+
+const codes = (events: readonly MirrorEvent[]): readonly string[] =>
+  events.flatMap((event) => (event.type === "ignored" ? [event.code] : []));
+
+describe("an embargo", () => {
+  it("opens at its time with the shares of two writers, and releases its updates in order", () => {
+    const mirror = new Mirror();
+    const { release, removal, sealing, update } = embargoed(mirror);
+    assert.equal(mirror.publish(1, update), "published");
+    assert.equal(mirror.only[1].phase, "sealed");
+    // The time of the order counts. A writer that shows its share earlier achieves nothing.
+    const early = [mirror.word(1), mirror.word(2)];
+    assert.deepEqual(codes(mirror.order(hourMs - 1, ...early)), ["TOO_EARLY", "TOO_EARLY"]);
+    mirror.order(hourMs, mirror.word(3));
+    assert.equal(mirror.only[1].phase, "due");
+    const opened = mirror.order(hourMs + 1, mirror.word(1), mirror.word(4));
+    const unsealed = opened.find((event) => event.type === "unsealed");
+    assert.deepEqual(unsealed?.key, sealing.contentKey);
+    assert.ok(opened.some((event) => event.type === "accepted" && event.update.id === release.id));
+    const held = (id: Digest) =>
+      [0, 1, 2].map((author) => message(messageKinds.held, encodeHeld([id]), author));
+    // The sealed content stays until the release is published.
+    assert.deepEqual(mirror.has("alpha"), false);
+    mirror.order(hourMs + 2, ...held(release.id));
+    assert.equal(mirror.outcomeOf(release.id), "published");
+    assert.ok(mirror.has("alpha") && mirror.has(sealedTree));
+    mirror.order(hourMs + 3, ...held(removal.id));
+    assert.ok(!mirror.has(sealedTree));
+    assert.equal(mirror.state.embargoes.size, 0);
+    assert.ok(
+      [...mirror.data.keys()].every((key) => !key.startsWith("i/")),
+      "nothing is left",
+    );
+  });
+
+  it("opens with the shares of a committee that replaced the one that sealed it", () => {
+    const mirror = new Mirror();
+    const { release, sealing, update } = embargoed(mirror);
+    mirror.publish(1, update);
+    const [next, other] = [new Mirror(), new Mirror()];
+    const secondEpoch = ({ network }: Mirror) =>
+      ({
+        ...network,
+        group: mirror.network.group,
+        configuration: { ...network.configuration, epoch: 1 },
+      }) as Network;
+    const network = secondEpoch(next);
+    Object.assign(mirror, { network });
+    // After a refounding, another committee may have the number of the one that a holder meant.
+    assert.deepEqual(codes(mirror.order(2, mirror.word(1, secondEpoch(other)))), ["OTHER_EPOCH"]);
+    assert.deepEqual(codes(mirror.order(2, mirror.word(2, network), mirror.word(4, network))), []);
+    assert.equal(mirror.only[1].epoch, 1);
+    const old = mirror.word(1);
+    Object.assign(mirror, { blocks: next.blocks });
+    const events = mirror.order(hourMs, old, mirror.word(1), mirror.word(3));
+    assert.deepEqual(codes(events), ["BAD_SIGNATURE"]);
+    assert.ok(events.some((event) => event.type === "accepted" && event.update.id === release.id));
+    const { key = new Uint8Array(32) } = decodeSeal(
+      defined(mirror.data.get(stateKeys.seal(mirror.only[0])), "seal"),
+    );
+    assert.deepEqual(contentKeyOf(key), sealing.contentKey);
+  });
+
+  it("convicts a writer who signs a false proof, and opens without it", () => {
+    const mirror = new Mirror();
+    mirror.publish(1, embargoed(mirror).update);
+    const [first, second] = mirror.blocks;
+    // It takes another number for its secret one, so that the share comes out wrong.
+    const liar = { ...defined(first, "key"), seed: defined(second, "key").seed };
+    const false1 = mirror.word(1, undefined, liar);
+    mirror.order(hourMs, message(messageKinds.timeUp, new Uint8Array(0)));
+    const honest = mirror.word(2);
+    const events = mirror.order(hourMs, false1, honest, false1);
+    assert.deepEqual(codes(events), ["KNOWN_LIAR"]);
+    assert.ok(mirror.order(hourMs + 1, mirror.word(3)).some(({ type }) => type === "unsealed"));
+    const seen = events.flatMap((event) => (event.type === "false-share" ? [event.word] : []));
+    assert.equal(seen.length, 1);
+    const evidence = { kind: "false-share", word: defined(seen[0], "word") } as const;
+    const wire = encodeEvidence(mirror.network, evidence);
+    const judged = mirror.order(hourMs + 2, message(messageKinds.evidence, wire, 1));
+    assert.ok(judged.some(({ type }) => type === "convicted"));
+    assert.deepEqual([...mirror.state.convicted], [0]);
+    const verdict = judge(wire, {
+      network: mirror.network,
+      verifier,
+      ordered: { protocol: 1, tsMs: startMs },
+    });
+    assert.ok(verdict.ok && verdict.value.kind === "false-share");
+    // An honest word proves nothing.
+    const word = readShareWord(honest.bytes);
+    assert.ok(word.ok);
+    const slander = encodeEvidence(mirror.network, { kind: "false-share", word: word.value });
+    assert.ok(
+      !judge(slander, {
+        network: mirror.network,
+        verifier,
+        ordered: { protocol: 1, tsMs: startMs },
+      }).ok,
+    );
+  });
+
+  it("is void, and names its publisher, if that sealed something else than own updates", () => {
+    const other = newKey();
+    const foreign = (mirror: Mirror) => {
+      const mine = mirror.update("alpha", link("a"), releasedMark);
+      return signUpdate({ ...mine.record, publisher: other.publicKey }, other.signer).wire;
+    };
+    const elsewhere = (mirror: Mirror) => mirror.update("beta", link("b"), releasedMark).wire;
+    const unmarked = (mirror: Mirror) => mirror.update("alpha", link("a")).wire;
+    for (const garbage of [() => randomBytes(40), foreign, elsewhere, unmarked]) {
+      const mirror = new Mirror();
+      const { update } = embargoed(mirror, [garbage(mirror)]);
+      assert.equal(mirror.publish(1, update), "published");
+      const events = mirror.order(hourMs, mirror.word(1), mirror.word(2));
+      assert.ok(!events.some(({ type }) => type === "accepted"));
+      const [, { phase, publisher: by }] = mirror.only;
+      assert.deepEqual([phase, by], ["void", publisher.publicKey]);
+    }
+  });
+
+  it("ends earlier or later if its publisher says so, and is withdrawn with its content", () => {
+    const mirror = new Mirror();
+    const { update, terms } = embargoed(mirror);
+    mirror.publish(1, update);
+    const again = (embargo: Uint8Array) => mirror.update(sealedTree, link("0"), embargo);
+    assert.equal(mirror.publish(2, again(newTime(startMs + 2 * hourMs))), "published");
+    mirror.order(hourMs, message(messageKinds.timeUp, new Uint8Array(0)));
+    assert.equal(mirror.only[1].phase, "sealed");
+    assert.equal(mirror.publish(hourMs + 1, again(newTime(startMs))), "published");
+    assert.equal(mirror.only[1].phase, "due");
+    assert.equal(mirror.publish(hourMs + 2, again(terms)), "refused");
+    const removal = mirror.update(sealedTree, deletion);
+    assert.equal(mirror.publish(hourMs + 3, removal), "published");
+    assert.equal(mirror.state.embargoes.size, 0);
+    assert.equal(mirror.publish(hourMs + 4, again(newTime(startMs))), "refused");
+  });
+
+  it("stays closed while its publisher has no right to the tree", () => {
+    const mirror = new Mirror();
+    mirror.publish(1, embargoed(mirror).update);
+    const { policy } = mirror.state;
+    mirror.state = { ...mirror.state, policy: { ...policy, publishers: [] } };
+    assert.deepEqual(codes(mirror.order(hourMs, mirror.word(1))), ["TOO_EARLY"]);
+    mirror.state = { ...mirror.state, policy };
+    mirror.order(hourMs + 1, message(messageKinds.timeUp, new Uint8Array(0)));
+    assert.equal(mirror.only[1].phase, "due");
+  });
+
+  /** An embargo that is open; three writers hold what it releases once `held` is ordered. */
+  function opened(mirror = new Mirror()) {
+    const made = embargoed(mirror);
+    mirror.publish(1, made.update);
+    mirror.order(hourMs, message(messageKinds.timeUp, new Uint8Array(0)));
+    mirror.order(hourMs, mirror.word(1), mirror.word(2));
+    const held = [0, 1, 2].map((author) =>
+      message(messageKinds.held, encodeHeld([made.release.id]), author),
+    );
+    return { ...made, mirror, held };
+  }
+
+  it("releases what nobody else can have ordered before", () => {
+    const mirror = new Mirror();
+    const { release, update } = embargoed(mirror);
+    mirror.publish(1, update);
+    // One writer may learn the key as soon as another one shows its share.
+    const early = message(messageKinds.update, release.wire);
+    assert.deepEqual(codes(mirror.order(2, early)), ["NOT_PERMITTED"]);
+    const events = mirror.order(hourMs, early, mirror.word(1), mirror.word(2));
+    assert.ok(events.some((event) => event.type === "accepted" && event.update.id === release.id));
+  });
+
+  it("needs no room, and takes nobody's", () => {
+    const mirror = new Mirror();
+    const { release, update } = embargoed(mirror);
+    mirror.publish(1, update);
+    const full = Array.from({ length: limits.pendingPerPublisherMax }, () =>
+      message(messageKinds.update, mirror.update("alpha", link("a")).wire),
+    );
+    mirror.order(hourMs, ...full);
+    const events = mirror.order(hourMs + 1, mirror.word(1), mirror.word(2));
+    assert.ok(events.some((event) => event.type === "accepted" && event.update.id === release.id));
+    assert.equal(mirror.state.pending.size, full.length + 1);
+  });
+
+  it("waits for writers that are away for days, and for a right that returns", () => {
+    const { mirror, held, release } = opened();
+    const laterMs = hourMs + 3 * limits.pendingUpdateMs;
+    const { policy } = mirror.state;
+    mirror.state = { ...mirror.state, policy: { ...policy, publishers: [] } };
+    mirror.order(laterMs, ...held);
+    assert.equal(mirror.outcomeOf(release.id), undefined);
+    mirror.state = { ...mirror.state, policy };
+    mirror.order(laterMs + 1, message(messageKinds.timeUp, new Uint8Array(0)));
+    assert.equal(mirror.outcomeOf(release.id), "published");
+  });
+
+  it("releases nothing any more once its sealed tree is gone", () => {
+    const { mirror, held, release } = opened();
+    assert.equal(mirror.publish(hourMs + 1, mirror.update(sealedTree, deletion)), "published");
+    assert.equal(mirror.outcomeOf(release.id), "refused");
+    mirror.order(hourMs + 2, ...held);
+    assert.ok(!mirror.has("alpha") && mirror.state.embargoes.size === 0);
+  });
+
+  it("needs the right to the whole tree, and a sealed tree that comes whole and is only deleted", () => {
+    const partial = new Mirror(["alpha/x"]);
+    assert.equal(partial.publish(1, embargoed(partial).update), "not-permitted");
+    const mirror = new Mirror();
+    assert.equal(mirror.publish(1, mirror.update(sealedTree, link("0"))), "refused");
+    mirror.publish(2, embargoed(mirror).update);
+    assert.equal(mirror.publish(3, mirror.update(sealedTree, link("1"))), "refused");
+    const retimed = mirror.update(sealedTree, link("1"), newTime(startMs + 1));
+    assert.equal(mirror.publish(4, retimed), "refused");
+    assert.equal(mirror.only[1].untilMs, startMs + hourMs);
+  });
+
+  it("is refused with shares of another embargo, another committee, or on an ordinary tree", () => {
+    const mirror = new Mirror();
+    const { terms } = embargoed(mirror);
+    const on = (tree: string, embargo: Uint8Array) =>
+      mirror.publish(1, mirror.update(tree, link("0"), embargo));
+    // Whoever copies the shares of a foreign embargo cannot have them opened at another time, or for another tree.
+    assert.equal(on("alpha~89abcdef", terms), "malformed");
+    assert.equal(on("alpha", terms), "malformed");
+    assert.equal(on(sealedTree, randomBytes(20)), "malformed");
+    const stranger = embargoed(new Mirror()).terms;
+    assert.equal(on(sealedTree, stranger), "malformed");
+    assert.equal(on(sealedTree, terms), "published");
+  });
+});

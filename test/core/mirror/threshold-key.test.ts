@@ -1,0 +1,340 @@
+import assert from "node:assert/strict";
+import { describe, it } from "node:test";
+import { encodeEvidence, judge } from "../../../src/core/accountability/index.ts";
+import { Author, type Digest, defined, type PublicKey } from "../../../src/core/base/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import {
+  type Change,
+  changesDigest,
+  DirectoryStore,
+  encodeChanges,
+  fingerprint,
+  type Leaf,
+  leavesOf,
+  lookup,
+  messageKinds,
+  noRule,
+  type OrderedMessage,
+  readJointWord,
+  signedSource,
+  signersOf,
+  stateKeys,
+  updateBody,
+  writeRule,
+} from "../../../src/core/mirror/index.ts";
+import {
+  JointWorld,
+  jointLies,
+  lying,
+  timeUp,
+  verifier,
+  Writer,
+} from "../../support/mirror/threshold-world.ts";
+import { draws } from "../../support/scope.ts";
+
+function founded(n = 4, seed = 1): JointWorld {
+  const world = new JointWorld(n, seed);
+  world.change({ kind: "joint-key", name: "archive" });
+  world.talk();
+  return world;
+}
+
+const keyOf = (world: JointWorld): PublicKey =>
+  defined(world.state.jointKeys.get("archive")?.publicKey, "a key");
+
+/** Node keys of those whom the evidence of a world convicts. */
+function convicted({ events, network }: JointWorld): ReadonlySet<PublicKey> {
+  const found = events.flatMap((event) => {
+    if (event.type !== "false-part") return [];
+    const { word, about } = event;
+    const verdict = judge(encodeEvidence(network, { kind: "false-part", word, about }), {
+      network,
+      verifier,
+    });
+    assert.ok(verdict.ok, verdict.ok ? "" : verdict.error.detail);
+    return [verdict.value.culprit];
+  });
+  return new Set(found);
+}
+
+describe("a joint key", () => {
+  it("is made by the writers, named by the policy, and signs", () => {
+    const world = founded();
+    const key = keyOf(world);
+    const entry = world.state.policy.publishers.find((one) => one.key === key);
+    assert.deepEqual(entry, { key, name: "archive", trees: ["sign:"] });
+    assert.equal(world.state.height, 1);
+    assert.ok(world.sign("archive", "Origin: smalti"));
+    assert.equal(convicted(world).size, 0);
+  });
+
+  it("stays the same while every writer is replaced", () => {
+    const world = founded();
+    const key = keyOf(world);
+    const members = [...world.writers];
+    for (let i = 0; i < 4; i++) {
+      members[i] = new Writer(`n${i}`, () => world.network.group);
+      members[i]?.restart();
+      world.follow(members);
+      world.talk();
+      assert.equal(keyOf(world), key);
+      assert.equal(world.state.jointKeys.get("archive")?.epoch, i + 1);
+      assert.ok(world.sign("archive", `epoch ${i}`));
+    }
+  });
+
+  it("signs after all writers lost what they had in memory", () => {
+    const world = founded();
+    const message = Buffer.from("a");
+    const want = { key: "archive", wanted: { kind: "messages", messages: [message] } } as const;
+    for (let i = 0; i < 3; i++) {
+      world.talk([want], 2);
+      for (const writer of world.writers) writer.restart();
+    }
+    assert.ok(world.sign("archive", "a"));
+  });
+
+  for (const [name, twist] of Object.entries(jointLies))
+    it(`is made, used and handed over while a writer ${name}`, () => {
+      for (let seed = 1; seed <= draws(1, 3, 3); seed++) {
+        const world = new JointWorld(4, seed);
+        const liar = defined(world.writers[seed % 4], "writer");
+        liar.lie = lying(twist, world);
+        world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
+        world.talk();
+        const key = keyOf(world);
+        assert.ok(world.sign("archive", "one"), "the first epoch");
+        world.follow(world.writers.slice(0, 4));
+        world.talk();
+        assert.equal(keyOf(world), key);
+        assert.ok(world.sign("archive", "two"), "the second epoch");
+        for (const culprit of convicted(world)) assert.equal(culprit, liar.node.publicKey);
+      }
+    });
+
+  it("convicts whoever lies so that others can see it", () => {
+    const seen = ["deals a wrong share", "complains of the honest", "gives a wrong part"] as const;
+    for (const name of seen) {
+      const world = new JointWorld(4, 7);
+      const liar = defined(world.writers[0], "writer");
+      liar.lie = lying(jointLies[name], world);
+      world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
+      world.talk();
+      // Whoever answers last does not take part.
+      for (let i = 0; i < 4; i++) world.sign("archive", `${i}`);
+      assert.deepEqual([...convicted(world)], [liar.node.publicKey], name);
+    }
+  });
+
+  it("takes nothing more from a dealer that lied", () => {
+    const world = new JointWorld(4);
+    const liar = defined(world.writers[2], "writer");
+    const twist = lying(jointLies["deals a wrong share"], world);
+    let dealt: Uint8Array | undefined;
+    liar.lie = (word, what, writer) => {
+      const said = twist(word, what, writer);
+      if (what.startsWith("deal")) dealt = said;
+      return said;
+    };
+    world.change({ kind: "joint-key", name: "archive" });
+    const isFound = (): boolean => world.events.some(({ type }) => type === "false-part");
+    for (let i = 0; i < 80 && !isFound(); i++) world.talk([], 1);
+    const again = { kind: messageKinds.joint, bytes: defined(dealt, "a dealing") };
+    const events = world.order({ author: Author(2), ...again });
+    assert.deepEqual(events, [{ type: "ignored", code: "KNOWN_LIAR", author: Author(2) }]);
+  });
+
+  it("is of no use to those who hand it over", () => {
+    const world = founded();
+    const wanted = { kind: "messages", messages: [Buffer.from("a")] } as const;
+    const { configuration } = world.network;
+    const view = { state: world.state, get: (key: string) => world.data.get(key), configuration };
+    world.follow(world.writers);
+    const events = world.writers.flatMap(({ holder }, i) =>
+      [...holder.look(view, [{ key: "archive", wanted }]).values()].flatMap((bytes) =>
+        world.order({ author: Author(i), kind: messageKinds.joint, bytes }),
+      ),
+    );
+    const ignored = world.writers.map((_, i) => ({ code: "NOT_PENDING", author: Author(i) }));
+    assert.deepEqual(
+      events,
+      ignored.map((one) => ({ type: "ignored", ...one })),
+    );
+  });
+
+  it("is refused where one writer would have it, and twice", () => {
+    const world = founded();
+    const refused = world.change({ kind: "joint-key", name: "archive" });
+    assert.ok(refused.some((event) => event.type === "finished" && event.outcome === "refused"));
+    const alone = new JointWorld(1);
+    const outcome = alone.change({ kind: "joint-key", name: "archive" });
+    assert.ok(outcome.some((event) => event.type === "finished" && event.outcome === "refused"));
+    assert.equal(signersOf(alone.network.configuration).needs, 1);
+  });
+
+  it("is forgotten with its rights", () => {
+    const world = founded();
+    const publishers = [keyOf(world)];
+    world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [] });
+    assert.equal(world.state.jointKeys.size, 0);
+    assert.deepEqual(
+      [...world.data.keys()].filter((key) => key.startsWith("J/")),
+      [],
+    );
+  });
+});
+
+describe("a writer with a share", () => {
+  it("uses a nonce once, also if an old copy of its disk shows another history", () => {
+    const world = founded();
+    const wanted = { kind: "messages", messages: [Buffer.from("a")] } as const;
+    const words = (): readonly OrderedMessage[] => {
+      const { configuration } = world.network;
+      const view = { state: world.state, get: (key: string) => world.data.get(key), configuration };
+      return world.writers.map(({ holder }, i) => {
+        const [bytes] = [...holder.look(view, [{ key: "archive", wanted }]).values()];
+        return { author: Author(i), kind: messageKinds.joint, bytes: defined(bytes, "a word") };
+      });
+    };
+    const kinds = (): readonly string[] =>
+      words().map(({ bytes }) => {
+        const read = readJointWord(bytes);
+        return read.ok ? read.value.says.kind : read.error.code;
+      });
+    const asked = words();
+    const [state, data] = [world.state, new Map(world.data)];
+    world.order(...asked.slice(0, 3));
+    assert.deepEqual(kinds(), ["signs", "signs", "signs", "asks"]);
+    world.state = state;
+    world.data.clear();
+    for (const [key, value] of data) world.data.set(key, value);
+    world.order(...asked.slice(1));
+    assert.deepEqual(kinds(), ["asks", "asks", "asks", "signs"]);
+  });
+});
+
+describe("a writer with much to sign", () => {
+  it("says a little at a time, and all of it", () => {
+    const world = founded();
+    const { configuration } = world.network;
+    const view = { state: world.state, get: (key: string) => world.data.get(key), configuration };
+    const wants = Array.from({ length: 7 }, (_, i) => {
+      const wanted = { kind: "messages", messages: [Buffer.from(`${i}`)] } as const;
+      return { key: "archive", wanted };
+    });
+    const [writer] = world.writers;
+    assert.ok(writer);
+    const said = [1, 2, 3, 4].map((turn) => [
+      writer.holder.look(view, wants, turn).size,
+      writer.holder.isPatient,
+    ]);
+    assert.deepEqual(said, [
+      [2, true],
+      [4, true],
+      [6, true],
+      [7, false],
+    ]);
+  });
+});
+
+describe("an update with files that the writers sign", () => {
+  const leafOf = (text: string): Leaf => ({
+    ...{ kind: "file", digest: sha256(Buffer.from(text)), size: text.length, executable: false },
+  });
+
+  /** A world in which such an update waits. */
+  function waiting(patienceS?: number): { readonly world: JointWorld; readonly id: Digest } {
+    const world = founded();
+    const path = ["dists", "*", "Release"];
+    const rule = writeRule({ form: "openpgp", tree: "debian", path, patienceS });
+    const publishers = [keyOf(world)];
+    world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
+    const release = {
+      path: "dists/stable/Release",
+      leaf: leafOf("a"),
+      expect: "anything",
+    } as const;
+    const { height } = world.state;
+    const update = world.update("debian", [release]);
+    world.publish(update);
+    world.order();
+    assert.equal(world.state.height, height);
+    return { world, id: update.id };
+  }
+
+  const filesOf = ({ state, data }: JointWorld): readonly string[] => {
+    const directories = new DirectoryStore(
+      (root) => data.get(stateKeys.node(root)),
+      () => undefined,
+    );
+    const found = lookup(directories, state.trees, ["debian"]);
+    if (found?.kind !== "directory") return [];
+    return [...leavesOf(directories, found.root)].map(({ path }) => path);
+  };
+
+  /** Has the writers sign an update, with these changes. */
+  function signWith(world: JointWorld, id: Digest, changes: readonly Change[]): void {
+    const bytes = encodeChanges({ tree: "debian", baseHeight: 0, changes });
+    const digest = changesDigest(bytes);
+    world.lists.set(digest, bytes);
+    const body = updateBody({
+      ...{ group: world.network.group, publisher: keyOf(world), tree: "debian" },
+      ...{ nonce: id.slice(0, 32), changes: { digest, bytes: bytes.length } },
+      source: { kind: signedSource, url: id, observers: 0 },
+    });
+    world.talk([{ key: "archive", wanted: { kind: "update", body } }]);
+  }
+
+  it("waits for its signatures, and appears with them", () => {
+    const { world, id } = waiting();
+    assert.deepEqual(filesOf(world), []);
+    const changes = ["Release", "InRelease"].map(
+      (name) => ({ path: `dists/stable/${name}`, leaf: leafOf(name), expect: "anything" }) as const,
+    );
+    signWith(world, id, changes);
+    assert.deepEqual(filesOf(world), changes.map(({ path }) => path).sort());
+    assert.equal(world.state.pending.size, 0);
+  });
+
+  it("is signed anew if the writers expected another signature, but not if the publisher did", () => {
+    const { world, id } = waiting();
+    const [path, release] = ["dists/stable/InRelease", "dists/stable/Release"];
+    const both = [path, release].map(
+      (path) => ({ path, leaf: leafOf(path), expect: "anything" }) as const,
+    );
+    signWith(world, id, both);
+    const removal = { path: release, leaf: undefined, expect: "anything" } as const;
+    const outdated = { path, leaf: undefined, expect: fingerprint(leafOf("of yesterday")) };
+    const deleting = (...changes: readonly Change[]): Digest => {
+      const update = world.update("debian", changes);
+      world.publish(update);
+      signWith(world, update.id, [outdated, removal]);
+      return update.id;
+    };
+    assert.ok(!world.state.pending.has(deleting(outdated, removal)));
+    const again = deleting(removal);
+    assert.deepEqual([[...world.state.pending.keys()], filesOf(world)], [[again], [path, release]]);
+    signWith(world, again, [{ ...outdated, expect: fingerprint(leafOf(path)) }, removal]);
+    assert.deepEqual([world.state.pending.size, filesOf(world)], [0, []]);
+  });
+
+  it("appears without them when its time is over", () => {
+    const { world } = waiting(60);
+    world.nowMs += 59_000;
+    world.order(timeUp);
+    assert.deepEqual(filesOf(world), []);
+    world.nowMs += 1000;
+    world.order(timeUp);
+    assert.deepEqual(filesOf(world), ["dists/stable/Release"]);
+  });
+
+  it("appears once nothing of it is to be signed any more", () => {
+    const other = writeRule({ form: "openpgp", tree: "debian", path: ["readme"] });
+    for (const rule of [noRule, other]) {
+      const { world } = waiting();
+      const publishers = [keyOf(world)];
+      world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
+      assert.deepEqual(filesOf(world), ["dists/stable/Release"]);
+    }
+  });
+});

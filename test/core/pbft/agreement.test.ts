@@ -1,0 +1,320 @@
+import assert from "node:assert/strict";
+import { beforeEach, describe, test } from "node:test";
+import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { Author, type Digest, limits } from "../../../src/core/base/index.ts";
+import { encodePayload, type Submission, segmentOf } from "../../../src/core/consensus/index.ts";
+import { Agreement } from "../../../src/core/pbft/agreement.ts";
+import {
+  type Batch,
+  genesisBatch,
+  makeBatch,
+  type Request,
+  requestMaker,
+} from "../../../src/core/pbft/batch.ts";
+import type { PbftConfig } from "../../../src/core/pbft/config.ts";
+import { verifyChain } from "../../../src/core/pbft/range.ts";
+import { requestRecord } from "../../../src/core/pbft/records.ts";
+import { Requests } from "../../../src/core/pbft/requests.ts";
+import type { AgreementOutput } from "../../../src/core/pbft/saying.ts";
+import { changeBytes, type Opening } from "../../../src/core/pbft/view-change.ts";
+import {
+  genesisTip,
+  type Phase,
+  type Vote,
+  type VoteCertificate,
+  voteBytes,
+} from "../../../src/core/pbft/vote.ts";
+
+const signatures = signaturesOf(false);
+const sign = (author: number) => (message: Uint8Array) =>
+  signatures.signer(`w${author}`).sign(message);
+const startMs = 1_000_000;
+const config: PbftConfig = {
+  group: "a".repeat(64) as Digest,
+  epoch: 0,
+  keys: [0, 1, 2, 3].map((author) => signatures.signer(`w${author}`).publicKey),
+  f: 1,
+  quorum: 3,
+  startMs,
+  before: 0,
+  genesisDigest: "0".repeat(64) as Digest,
+  votes: "to-everybody",
+};
+const genesis = genesisBatch(config);
+const requestOf = (author: number, number: number): Request =>
+  requestMaker(
+    config,
+    Author(author),
+    sign(author),
+  )(number, encodePayload([segmentOf(0, [Buffer.from(`${author}/${number}`)])]));
+
+function voteFor(author: number, { index, digest }: Batch, phase: Phase = "prepare"): Vote {
+  const said = { phase, view: 0, index, digest };
+  return { ...said, author: Author(author), signature: sign(author)(voteBytes(config, said)) };
+}
+
+/** The batch after genesis that orders `requests`. `other` overrides its fields. */
+function batchOf(requests: readonly Request[], other: Partial<Batch> = {}): Batch {
+  const ordered = [...genesis.ordered];
+  for (const { author } of requests) ordered[author] = (ordered[author] ?? 0) + 1;
+  const names = requests.map(({ author, digest }) => ({ author, digest }));
+  const said = { index: 1, prev: genesis.digest, tsMs: startMs, requests: names, ordered };
+  return makeBatch({ ...said, ...other });
+}
+
+/** Opens a view, 2 unless given, with the view changes of these writers. All name the batch that was `prepared`. */
+function openingBy(authors: readonly number[], prepared?: VoteCertificate, view = 2): Opening {
+  const { certificate: _, ...genesisOnly } = genesisTip(config);
+  const tip = prepared ?? genesisOnly;
+  const change = {
+    ...{ view, isReturning: false },
+    tip: { view: tip.view, index: tip.index, digest: tip.digest },
+  };
+  const changes = authors.map((author) => ({
+    ...{ ...change, author: Author(author) },
+    signature: sign(author)(changeBytes(config, change)),
+  }));
+  return { view, changes, certificate: prepared };
+}
+
+describe("proposals of the primary", () => {
+  let backup: Agreement;
+  let votes: Vote[];
+  const first = requestOf(2, 1);
+  const second = requestOf(2, 2);
+
+  beforeEach(() => {
+    votes = [];
+    const nothing = (): void => undefined;
+    const say: AgreementOutput = {
+      ...{ log: nothing, guard: nothing, request: nothing, propose: nothing, certificate: nothing },
+      ...{ leave: nothing, open: nothing, accept: nothing, certified: nothing },
+      ...{ misbehaviour: nothing, violation: nothing, show: nothing },
+      vote: (vote) => void votes.push(vote),
+    };
+    const of = { config, self: Author(1), sign: sign(1), verifier: signatures.verifier };
+    backup = new Agreement({ ...of, records: [], guard: 0, mayVote: true }, say);
+    for (const request of [first, second]) backup.requests.take(request, 0);
+  });
+
+  const votesFor = (batch: Batch, nowMs = startMs): boolean => {
+    assert.ok(backup.onProposal(batch, voteFor(0, batch)).ok);
+    const time = { low: nowMs, high: nowMs };
+    backup.advance({ nowMs: 0, time, slackMs: 2000 });
+    return votes.some(({ digest }) => digest === batch.digest);
+  };
+
+  test("a backup votes for a successor of the last batch with requests in order", () => {
+    assert.ok(votesFor(batchOf([first, second])));
+  });
+
+  test("a backup rejects a proposal that follows another batch than the last one", () => {
+    assert.ok(!votesFor(batchOf([first], { prev: "f".repeat(64) as Digest })));
+  });
+
+  test("a backup rejects a proposal that counts requests it does not order", () => {
+    assert.ok(!votesFor(batchOf([first], { ordered: [0, 0, 2, 0] })));
+  });
+
+  test("a backup rejects a proposal that skips a request of the same author", () => {
+    assert.ok(!votesFor(batchOf([second])));
+  });
+
+  test("a backup rejects a proposal whose requests it lacks", () => {
+    assert.ok(!votesFor(batchOf([requestOf(3, 1)])));
+  });
+
+  test("a backup rejects a proposal whose time is too far ahead of the clocks", () => {
+    assert.ok(!votesFor(batchOf([first], { tsMs: startMs + 2001 })));
+  });
+
+  test("a backup rejects a proposal whose time stands still while the clocks advance", () => {
+    assert.ok(!votesFor(batchOf([first]), startMs + 3_600_000));
+  });
+
+  test("a backup rejects a proposal too long for one state-transfer answer", () => {
+    const long = [0, 1, 2, 3].flatMap((author) =>
+      [1, 2, 3, 4].map((number) => {
+        const lengths = [...new Array<number>(7).fill(0), 100];
+        const messages = lengths.map((less) => new Uint8Array(limits.messageBytesMax - less));
+        const segment = segmentOf(0, messages);
+        const make = requestMaker(config, Author(author), sign(author));
+        return make(number, encodePayload([segment]));
+      }),
+    );
+    for (const request of long) assert.ok(backup.requests.take(request, 0));
+    assert.ok(!votesFor(batchOf(long)));
+  });
+
+  test("a backup votes for the first of two rival proposals only", () => {
+    const one = batchOf([first]);
+    assert.ok(votesFor(one));
+    assert.ok(!votesFor(batchOf([first], { tsMs: startMs + 1 })));
+  });
+});
+
+test("a request whose number is taken by one from before a restart gets a new number", () => {
+  const make = requestMaker(config, Author(1), sign(1));
+  const requests = new Requests({ self: Author(1), ordered: [0, 0, 0, 0], make });
+  const submission = (ticket: number): Submission => ({
+    ticket,
+    segment: segmentOf(0, [Buffer.from(`new ${ticket}`)]),
+  });
+  requests.submit(submission(7));
+  const sent = requests.next(0);
+  assert.equal(sent?.number, 1);
+  const old = requestOf(1, 1);
+  const { tickets, again } = requests.order(batchOf([old]), [old], 0);
+  assert.equal(tickets.size, 0, "the old request has no ticket");
+  assert.deepEqual(
+    again.map(({ number }) => number),
+    [2],
+  );
+  const [next] = again;
+  assert.ok(next !== undefined);
+  const batch = batchOf([old, next], { ordered: [0, 2, 0, 0] });
+  assert.deepEqual([...requests.order(batch, [next], 0).tickets.values()], [[7]]);
+});
+
+test("a reader accepts a range with a commit certificate, not with a prepare certificate", () => {
+  const request = requestOf(0, 1);
+  const batch = batchOf([request]);
+  const chain = (phase: Phase) => ({
+    batches: [{ wire: batch.wire, parts: [requestRecord(request, 1).bytes] }],
+    certificate: {
+      ...{ phase, view: 0, index: 1, digest: batch.digest },
+      votes: [0, 1, 2].map((author) => voteFor(author, batch, phase)),
+    },
+  });
+  const by = { config, verifier: signatures.verifier };
+  assert.ok(verifyChain(chain("commit"), genesis, by).ok);
+  const prepared = verifyChain(chain("prepare"), genesis, by);
+  assert.ok(!prepared.ok && prepared.error.code === "NO_QUORUM");
+});
+
+test("only the request whose number was taken is sent again, not those ordered after it", () => {
+  const make = requestMaker(config, Author(1), sign(1));
+  const requests = new Requests({ self: Author(1), ordered: [0, 0, 0, 0], make });
+  const submission = (ticket: number, bytes: number): Submission => ({
+    ticket,
+    segment: segmentOf(0, [Buffer.alloc(bytes, ticket)]),
+  });
+  requests.submit(submission(7, 1));
+  const first = requests.next(0);
+  requests.submit(submission(8, 65_536));
+  requests.submit(submission(9, 65_000));
+  const second = requests.next(0);
+  assert.ok(first?.number === 1 && second?.number === 2);
+  const old = requestOf(1, 1);
+  const batch = batchOf([old, second], { ordered: [0, 2, 0, 0] });
+  const { tickets, again } = requests.order(batch, [old, second], 0);
+  assert.deepEqual([...tickets.keys()], [second.digest]);
+  assert.deepEqual(
+    again.map(({ number, segments }) => [number, segments]),
+    [[3, first.segments]],
+  );
+});
+
+describe("what a host stores and signs", () => {
+  const said: string[] = [];
+  const noting = (what: string) => (): void => void said.push(what);
+  const say: AgreementOutput = {
+    ...{ log: noting("log"), guard: noting("guard"), request: noting("request") },
+    ...{ propose: noting("propose"), certificate: noting("certificate"), leave: noting("leave") },
+    ...{ open: noting("open"), accept: noting("accept"), certified: noting("certified") },
+    ...{ misbehaviour: noting("misbehaviour"), violation: noting("violation") },
+    ...{ show: noting("show"), vote: noting("vote") },
+  };
+  const of = { config, self: Author(1), sign: sign(1), verifier: signatures.verifier };
+  let host: Agreement;
+  beforeEach(() => {
+    said.length = 0;
+    host = new Agreement({ ...of, records: [], guard: 0, mayVote: true }, say);
+  });
+
+  test("requests that came by state transfer are dropped once their batch is accepted", () => {
+    const requests = [requestOf(2, 1), requestOf(3, 1)];
+    const range = {
+      batches: [
+        { wire: batchOf(requests).wire, parts: requests.map((one) => requestRecord(one, 1).bytes) },
+      ],
+      certificate: {
+        ...{ phase: "commit" as const, view: 0, index: 1, digest: batchOf(requests).digest },
+        votes: [0, 2, 3].map((author) => voteFor(author, batchOf(requests), "commit")),
+      },
+    } as const;
+    const chain = verifyChain(range, genesis, { config, verifier: signatures.verifier });
+    assert.ok(chain.ok);
+    host.onChain(chain.value, 0);
+    assert.equal(host.chain.accepted.index, 1);
+    for (const { digest } of requests) assert.equal(host.chain.request(digest), undefined);
+  });
+
+  test("a proposal needs a verified vote of the primary, even while votes are ignored", () => {
+    const request = requestOf(2, 1);
+    const batch = batchOf([request]);
+    const later = { phase: "prepare", view: 4, index: 1, digest: batch.digest } as const;
+    const votes = [0, 2, 3].map((author) => ({
+      author: Author(author),
+      signature: sign(author)(voteBytes(config, later)),
+    }));
+    // Another writer proves a tip of a later view: votes of this host's view are ignored from then on.
+    host.learn({ ...later, certificate: { ...later, votes } });
+    const forged = { ...voteFor(0, batch), signature: new Uint8Array(64) };
+    host.onProposal(batch, forged);
+    assert.deepEqual(host.proposals, []);
+    assert.equal(host.chain.batch(batch.digest), undefined);
+  });
+
+  test("own votes of failed views that a peer replays do not push out the present ones", () => {
+    assert.ok(host.onOpening(openingBy([0, 2, 3]), Author(2)).ok);
+    assert.equal(host.view, 2);
+    const replayed = voteFor(1, batchOf([requestOf(2, 1)]));
+    assert.ok(host.onVote(replayed).ok);
+    assert.equal(host.votes.ballots.of(Author(1), replayed), undefined);
+    assert.ok(host.knows(replayed), "the log shows that this host left the view");
+  });
+
+  test("only the primary's opening replaces another valid one, which a liar may hand out", () => {
+    const batch = batchOf([requestOf(2, 1)]);
+    const { index, digest } = batch;
+    const votes = [0, 2, 3].map((author) => voteFor(author, batch));
+    const prepared = { phase: "prepare", view: 0, index, digest, votes } as const;
+    const [low, high] = [openingBy([0, 1, 3]), openingBy([0, 2, 3], prepared)];
+    assert.ok(host.onOpening(low, Author(0)).ok);
+    assert.ok(host.onOpening(high, Author(3)).ok);
+    assert.equal(host.opening, low, "the view is open already");
+    assert.ok(host.onOpening(high, Author(2)).ok);
+    assert.equal(host.opening, high, "its proposals build on its own base");
+    assert.equal(host.tip.digest, digest);
+    assert.ok(host.onOpening(openingBy([0, 2, 3], prepared, 5), Author(0)).ok);
+    assert.equal(host.opening, high, "this host opens its own view 5");
+  });
+
+  test("a host that has voted in a view never takes another base there", () => {
+    const request = requestOf(2, 1);
+    const batch = batchOf([request]);
+    const { index, digest } = batch;
+    const votes = [0, 2, 3].map((author) => voteFor(author, batch));
+    const prepared = { phase: "prepare", view: 0, index, digest, votes } as const;
+    const low = openingBy([0, 1, 3]);
+    assert.ok(host.onOpening(low, Author(2)).ok);
+    host.requests.take(request, 0);
+    const said = { phase: "prepare", view: 2, index, digest } as const;
+    const signature = sign(2)(voteBytes(config, said));
+    assert.ok(host.onProposal(batch, { ...said, author: Author(2), signature }).ok);
+    host.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
+    assert.equal(host.ownVotes.length, 1);
+    assert.ok(host.onOpening(openingBy([0, 2, 3], prepared), Author(2)).ok);
+    assert.equal(host.opening, low);
+  });
+
+  test("a host that left its group signs no request and no view change", () => {
+    host.forgotten = { view: 0 };
+    host.leaveGroup();
+    host.requests.submit({ ticket: 1, segment: segmentOf(0, [Buffer.from("mine")]) });
+    host.leave(3);
+    host.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
+    assert.deepEqual(said, []);
+  });
+});

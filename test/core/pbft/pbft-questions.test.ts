@@ -1,0 +1,73 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Author } from "../../../src/core/base/index.ts";
+import type { ConsensusInput, ConsensusStep } from "../../../src/core/consensus/index.ts";
+import { encodePayload, segmentOf } from "../../../src/core/consensus/index.ts";
+import {
+  decodePbftMessage,
+  encodePbftMessage,
+  genesisBatch,
+  genesisTip,
+  nextBatch,
+  type PbftMessage,
+  pbft,
+  pbftConfigOf,
+  requestMaker,
+  voteBytes,
+} from "../../../src/core/pbft/index.ts";
+import { ConformanceNet } from "../../../testing/conformance/index.ts";
+
+const faults = { n: 4, f: 1, c: 0, k: 0 };
+const { network, signatures } = new ConformanceNet({ algorithm: pbft, parameters: {}, faults }, 1);
+const config = pbftConfigOf(network);
+const signOf = (name: string) => (bytes: Uint8Array) =>
+  signatures.signer(`${name} block`).sign(bytes);
+const aside = { accepted: 0, clockMs: config.startMs };
+
+const helloWith = (accepted: number): PbftMessage => ({
+  ...{ type: "hello", group: config.group, epoch: 0, view: 0, tip: genesisTip(config) },
+  ...{ certificate: undefined, newestOfYou: undefined, ...aside, accepted },
+});
+
+/** The primary's proposal of a request that it has not sent. */
+function proposal(): PbftMessage {
+  const payload = encodePayload([segmentOf(0, [Buffer.from("x")])]);
+  const request = requestMaker(config, Author(0), signOf("w0"))(1, payload);
+  const { index, digest, wire } = nextBatch(genesisBatch(config), [request], config.startMs);
+  const point = { phase: "prepare", view: 0, index, digest } as const;
+  const vote = { ...point, author: Author(0), signature: signOf("w0")(voteBytes(config, point)) };
+  return { type: "propose", batch: wire, vote, ...aside };
+}
+
+/** Tells writer 1 what writer 0 says. Returns when it then asks questions of a type in ten seconds, milliseconds. */
+function askedMs(type: "fetch" | "sync", said: readonly PbftMessage[], onItsWayMs = 0): number[] {
+  const writer = network.consensus.participant({
+    ...{ author: Author(1), sign: signOf("w1"), verifier: signatures.verifier, seed: 1 },
+    ...{ records: [], guard: 0, maySign: true, hasLeft: false, onItsWayMs: () => onItsWayMs },
+    pacing: { leaderTimeoutMs: 60_000, minRoundMs: 0 },
+  });
+  const peer = Author(0);
+  const inputs: ConsensusInput[] = [{ type: "start" }, { type: "peer-up", peer }];
+  for (const one of said) inputs.push({ type: "message", peer, frame: encodePbftMessage(one) });
+  for (const input of inputs) writer.step(input, config.startMs);
+  const asks = ({ effects }: ConsensusStep): boolean =>
+    effects.some((one) => {
+      const message = one.type === "send" ? decodePbftMessage(one.frame) : undefined;
+      return message?.ok === true && message.value.type === type;
+    });
+  const times = Array.from({ length: 1000 }, (_, i) => 10 * i);
+  return times.filter((ms) => asks(writer.look(config.startMs + ms)));
+}
+
+const every250From = (firstMs: number): number[] =>
+  Array.from({ length: Math.ceil((10_000 - firstMs) / 250) }, (_, i) => firstMs + 250 * i);
+
+test("a missing record is requested once it cannot be on its way, and then four times a second", () => {
+  assert.deepEqual(askedMs("fetch", [helloWith(0), proposal()]), every250From(50));
+  assert.deepEqual(askedMs("fetch", [helloWith(0), proposal()], 400), every250From(400));
+});
+
+test("a peer that is ahead and sends nothing is asked on, since it may be honest", () => {
+  assert.deepEqual(askedMs("sync", [helloWith(1)]), every250From(50));
+  assert.deepEqual(askedMs("sync", [helloWith(0)]), []);
+});

@@ -1,0 +1,196 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { SimStateStore } from "../../../sim/index.ts";
+import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { RefoundingDesk } from "../../../src/app/host/committee/index.ts";
+import { fractionWrites } from "../../../src/app/host/store/epochs/fraction-writes.ts";
+import { contestIn, hopsIn, keepContest } from "../../../src/app/host/store/index.ts";
+import type { PublicKey } from "../../../src/core/base/index.ts";
+import {
+  type JoinRequest,
+  type Member,
+  type Network,
+  networkOf,
+  signJoinRequest,
+} from "../../../src/core/committee/index.ts";
+import { inclusionProof, type Signer, sha256 } from "../../../src/core/crypto/index.ts";
+import { dag, dagOf } from "../../../src/core/dag/index.ts";
+import { encodeLeaf, encodeState, stateKeys } from "../../../src/core/mirror/index.ts";
+import { encodeConviction } from "../../../src/core/mirror/records.ts";
+import {
+  addRefoundingSignatures,
+  isAliveAfter,
+  type Refounding,
+  readRefounding,
+  signRefounding,
+} from "../../../src/core/proof/index.ts";
+import { initialState } from "../../../src/core/replica/index.ts";
+import { Log } from "../../support/mirror/made-log.ts";
+
+const { signer, verifier } = signaturesOf(true);
+const [anna, ben, cleo, stranger] = ["anna", "ben", "cleo", "stranger"].map(signer) as [
+  Signer,
+  Signer,
+  Signer,
+  Signer,
+];
+
+function member(i: number): Member {
+  const key = (role: string): PublicKey => signer(`${i} ${role}`).publicKey;
+  return {
+    ...{ name: `w${i}`, address: `w${i}:1`, http: `http://w${i}`, labels: {} },
+    ...{ nodeKey: key("node"), blockKey: key("block"), cosignKey: key("cosign") },
+  };
+}
+
+function requestOf(network: Network, i: number): JoinRequest {
+  const keys = { node: signer(`${i} node`), block: signer(`${i} block`) };
+  return signJoinRequest(network.group, member(i), { ...keys, cosign: signer(`${i} cosign`) });
+}
+
+/** A network that lost three of four writers. The last one has one certified checkpoint. */
+function lost(): { readonly network: Network; readonly log: Log; readonly document: Refounding } {
+  const made = networkOf(
+    {
+      ...{ name: "lost", timeMs: 1, ...dagOf(4), publishers: [] },
+      writers: [0, 1, 2, 3].map(member),
+      ...{ administrators: [anna, ben, cleo].map(({ publicKey }) => publicKey), threshold: 2 },
+    },
+    [dag],
+  );
+  assert.ok(made.ok);
+  const network = made.value;
+  const log = new Log({ network, cosigner: (i) => signer(`${i} cosign`) });
+  const leaf = encodeLeaf({
+    kind: "commit",
+    ...{ index: 7, digest: sha256(Buffer.from("seven")), tsMs: 5 },
+  });
+  const leafIndex = log.add(leaf);
+  log.add(Buffer.from("the state"));
+  const members = [0, 4, 5, 6].map(member);
+  const document = {
+    ...{ group: network.group, epoch: 0, note: log.note(), leafIndex, leaf, timeMs: 200_000 },
+    hashes: inclusionProof(leafIndex, log.frontier.size, log.read),
+    configuration: { ...network.configuration, epoch: 1, members },
+    joining: [4, 5, 6].map((i) => requestOf(network, i)),
+  };
+  return { network, log, document };
+}
+
+function founded(network: Network, wire: Uint8Array): Network {
+  const said = readRefounding({ network, verifier }, wire);
+  assert.ok(said.ok, said.ok ? "" : said.error.detail);
+  return said.value.network ?? assert.fail("enough administrators signed");
+}
+
+describe("only administrators can refound a network", () => {
+  test("a refounding needs the threshold of administrators, and strangers do not count", () => {
+    const { network, document } = lost();
+    const one = signRefounding(document, [anna, stranger]);
+    const said = readRefounding({ network, verifier }, one);
+    assert.ok(said.ok);
+    assert.deepEqual([said.value.signers, said.value.network], [[anna.publicKey], undefined]);
+    const two = addRefoundingSignatures(one, [cleo]);
+    assert.ok(two.ok);
+    assert.equal(founded(network, two.value).epoch, 1);
+    const none = readRefounding({ network, verifier }, signRefounding(document, [stranger]));
+    assert.ok(!none.ok && none.error.code === "NOT_ADMINISTRATOR");
+  });
+
+  test("a refounding needs signatures by the keys of new writers", () => {
+    const { network, document } = lost();
+    const wire = signRefounding({ ...document, joining: document.joining.slice(1) }, [anna, ben]);
+    const said = readRefounding({ network, verifier }, wire);
+    assert.ok(!said.ok && said.error.code === "NOT_POSSESSED");
+  });
+
+  test("a refounding from a commit that is not in the certified log is refused", () => {
+    const { network, document } = lost();
+    const leaf = encodeLeaf({
+      kind: "commit",
+      ...{ index: 3, digest: sha256(Buffer.from("three")), tsMs: 5 },
+    });
+    const said = readRefounding(
+      { network, verifier },
+      signRefounding({ ...document, leaf }, [anna, ben]),
+    );
+    assert.ok(!said.ok && said.error.code === "WRONG_PROOF");
+  });
+
+  test("a committee that certified a later checkpoint is not lost", () => {
+    const { network, log, document } = lost();
+    const next = founded(network, signRefounding(document, [anna, ben]));
+    assert.equal(isAliveAfter(next, document.note, verifier), false);
+    log.add(Buffer.from("more"));
+    assert.equal(isAliveAfter(next, log.note(), verifier), true);
+    assert.equal(
+      isAliveAfter(network, log.note(), verifier),
+      false,
+      "this network was not refounded",
+    );
+  });
+
+  test("convictions before the checkpoint stay, and later ones are dropped", () => {
+    const { network, log, document } = lost();
+    const next = founded(network, signRefounding(document, [anna, ben]));
+    const store = new SimStateStore((work) => queueMicrotask(work));
+    const state = { ...initialState(network), log: log.frontier };
+    const conviction = { count: 1, evidence: network.group, of: 1, tsMs: 5, pardon: "" };
+    const [early, late] = [1, 2].map((i) => stateKeys.conviction(member(i).nodeKey)) as [
+      string,
+      string,
+    ];
+    store.write([
+      [stateKeys.certifiedState, encodeState(state)],
+      [early, encodeConviction({ ...conviction, leaf: 1 })],
+      [late, encodeConviction({ ...conviction, leaf: 2 })],
+    ]);
+    const gone = fractionWrites(store, next).flatMap(([key, value]) => (value ? [] : [key]));
+    assert.deepEqual([gone.includes(early), gone.includes(late)], [false, true]);
+  });
+
+  test("a committee that certified nothing can be replaced too, from where it began", () => {
+    const { network, document } = lost();
+    const next = founded(network, signRefounding(document, [anna, ben]));
+    const again = {
+      ...document,
+      epoch: 1,
+      configuration: { ...document.configuration, epoch: 2, members: [4, 5, 6, 7].map(member) },
+      joining: [requestOf(network, 7)],
+      timeMs: document.timeMs + 1,
+    };
+    const third = founded(next, signRefounding(again, [ben, cleo]));
+    assert.deepEqual([third.epoch, third.parent?.at.size], [2, 2]);
+    // Another host has the same checkpoint with other cosignatures.
+    const parent = next.parent ?? assert.fail();
+    const elsewhere = { ...next, parent: { ...parent, at: { ...parent.at, note: "its own" } } };
+    assert.equal(founded(elsewhere, signRefounding(again, [ben, cleo])).epoch, 2);
+  });
+});
+
+describe("what a host acknowledges about a refounding is durable", () => {
+  const { network, document } = lost();
+  /** A store that makes nothing durable by itself. */
+  const idleStore = (): SimStateStore => new SimStateStore(() => undefined);
+  const deskOn = (state: SimStateStore): RefoundingDesk => {
+    const parts = { network, verifier, heads: {}, store: { state }, moveOn: () => undefined };
+    return new RefoundingDesk(parts as unknown as ConstructorParameters<typeof RefoundingDesk>[0]);
+  };
+
+  test("the document of the administrators", async () => {
+    const state = idleStore();
+    const wire = signRefounding(document, [anna, ben]);
+    assert.ok((await deskOn(state).take(wire)).ok);
+    state.restore(state.backup());
+    assert.deepEqual([...hopsIn(state, network, network.epoch)], [wire]);
+  });
+
+  test("the decision of the operator", async () => {
+    const state = idleStore();
+    keepContest(state, { document: network.group, note: document.note, signers: [] });
+    await state.flushed();
+    assert.ok((await deskOn(state).resume()).ok);
+    state.restore(state.backup());
+    assert.equal(contestIn(state), undefined);
+  });
+});

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Prng } from "../../../src/core/base/index.ts";
+import { happenedBefore } from "../../../src/core/time/causality.ts";
+import { chainBetween, type Deed, vectorClocks } from "../../../src/core/time/index.ts";
+
+/** Draws what some authors did, each after it had seen some of what the others did. */
+function draw(random: Prng): Deed[] {
+  const deeds: Deed[] = [];
+  const last = new Map<number, Deed>();
+  for (let i = 0; i < 40; i++) {
+    const author = random.below(5);
+    const own = last.get(author);
+    const seen = deeds.filter(() => random.below(8) === 0);
+    const parents = [...(own === undefined ? [] : [own]), ...seen];
+    const round = 1 + Math.max(0, ...parents.map((one) => one.round)) + random.below(2);
+    const deed = { key: `${i}`, author, round, parents: parents.map(({ key }) => key) };
+    deeds.push(deed);
+    last.set(author, deed);
+  }
+  return deeds;
+}
+
+test("A happened before B exactly if its vector clock is smaller, and then its round is smaller too", () => {
+  let [before, apart] = [0, 0];
+  for (let seed = 1; seed <= 200; seed++) {
+    const deeds = draw(new Prng(seed));
+    const clocks = vectorClocks(deeds);
+    const byKey = new Map(deeds.map((deed) => [deed.key, deed]));
+    // The definition: there is a chain of references from B to A.
+    const causes = new Map<string, Set<string>>();
+    for (const { key, parents } of deeds)
+      causes.set(key, new Set(parents.flatMap((one) => [one, ...(causes.get(one) ?? [])])));
+    for (const a of deeds)
+      for (const b of deeds) {
+        const isCause = causes.get(b.key)?.has(a.key) === true;
+        const [one, other] = [clocks.get(a.key), clocks.get(b.key)];
+        assert.ok(one !== undefined && other !== undefined);
+        assert.equal(happenedBefore(one, other), isCause, `seed ${seed}: ${a.key} and ${b.key}`);
+        if (isCause) assert.ok(a.round < b.round);
+        const chain = chainBetween(byKey, clocks, [a.key, b.key]);
+        assert.deepEqual(
+          [chain[0], chain.at(-1)],
+          isCause || a === b ? [a, b] : [undefined, undefined],
+        );
+        for (const [i, deed] of chain.entries())
+          assert.ok(i === 0 || deed.parents.includes(chain[i - 1]?.key ?? ""));
+        before += Number(isCause);
+        apart += Number(a !== b && !isCause && !happenedBefore(other, one));
+      }
+  }
+  assert.ok(before > 10_000 && apart > 10_000, `${before} pairs in order, ${apart} concurrent`);
+});

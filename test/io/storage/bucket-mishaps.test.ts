@@ -1,0 +1,250 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdtemp, open as openFile, rename, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, test } from "node:test";
+import type { Digest } from "../../../src/core/base/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import type { Bucket, StateStore } from "../../../src/io/ports/index.ts";
+import {
+  type BlobStoreOptions,
+  type FileBlobStore,
+  openBlobStore,
+  openStateStore,
+} from "../../../src/io/storage/index.ts";
+import { PlainBucket } from "../../support/storage/plain-bucket.ts";
+import { until } from "../../support/until.ts";
+
+/** Keeps its objects when a store closes it. */
+class LastingBucket extends PlainBucket {
+  override close(): void {
+    // The next start finds them.
+  }
+}
+
+describe("mishaps with a bucket lose nothing", () => {
+  let work: string;
+  let bucket: LastingBucket;
+  let alive: NodeJS.Timeout;
+
+  beforeEach(async () => {
+    work = await mkdtemp(join(tmpdir(), "smalti-mishaps-"));
+    bucket = new LastingBucket();
+    // The store itself keeps no process alive.
+    alive = setInterval(() => undefined, 1000);
+  });
+  afterEach(async () => {
+    clearInterval(alive);
+    await rm(work, { recursive: true, force: true });
+  });
+
+  /** Runs a host's store, with the bucket and without a cache unless `options` say otherwise. */
+  async function during<T>(
+    act: (store: FileBlobStore, index: StateStore) => Promise<T>,
+    options: BlobStoreOptions = {},
+  ): Promise<T> {
+    const all = { bucket: bucket as Bucket, owner: "a", segmentBytes: 16_384, ...options };
+    const index = await openStateStore(join(work, all.owner, "state"));
+    try {
+      const store = await openBlobStore(join(work, all.owner, "blobs"), index, all);
+      return await act(store, index).finally(() => store.close());
+    } finally {
+      await index.close();
+    }
+  }
+
+  const settled = ({ cold }: FileBlobStore) =>
+    until(() => cold?.report().isSettled === true, 20_000, "nothing is left to move");
+
+  function moveBack(store: FileBlobStore): Promise<void> {
+    (store.cold ?? assert.fail("a bucket")).target = "disk";
+    return settled(store);
+  }
+
+  async function troubleOf({ cold }: FileBlobStore): Promise<string> {
+    await until(() => cold?.report().trouble !== undefined, 20_000, "trouble is reported");
+    return cold?.report().trouble ?? "";
+  }
+
+  /** Stores a large blob, and small ones in three packs. */
+  async function fill(store: FileBlobStore): Promise<readonly [Digest, ...Digest[]]> {
+    const small = Array.from({ length: 5 }, () => randomBytes(9000));
+    for (const bytes of small) await store.putSmall([{ digest: sha256(bytes), bytes }]);
+    const large = randomBytes(300_000);
+    const pieces = async function* () {
+      yield large;
+    };
+    await store.putLarge({ digest: sha256(large), size: large.length, offset: 0 }, pieces());
+    return [sha256(large), ...small.map((bytes) => sha256(bytes))];
+  }
+
+  const moved = (options?: BlobStoreOptions) =>
+    during(async (store) => {
+      const all = await fill(store);
+      await settled(store);
+      assert.equal(bucket.content.length, 3);
+      return all;
+    }, options);
+
+  async function areReadable(store: FileBlobStore, all: readonly Digest[]): Promise<void> {
+    for (const digest of all) assert.equal(sha256(await store.read(digest)), digest);
+  }
+
+  const loseIndex = () => rm(join(work, "a", "state"), { recursive: true });
+
+  test("a start with another prefix", async () => {
+    const all = await moved();
+    const other = { bucket: new LastingBucket() };
+    await during(async (store) => {
+      for (const digest of all.slice(0, 2))
+        await assert.rejects(store.read(digest), /put \[blobs\] s3 back as it was/);
+    }, other);
+    await during((store) => areReadable(store, all));
+    await loseIndex();
+    await assert.rejects(during(settled, other), /put \[blobs\] s3 back as it was/);
+    await during((store) => areReadable(store, all));
+  });
+
+  test("a start without the bucket and without the index", async () => {
+    const all = await moved();
+    await loseIndex();
+    await assert.rejects(during(settled, { bucket: undefined }), { code: "STORAGE_ELSEWHERE" });
+    await during((store) => areReadable(store, all));
+  });
+
+  test("a bucket that is emptied while the host runs; the advice leads to a new one", async () => {
+    const [large, ...small] = await moved();
+    await during(async (store) => {
+      await areReadable(store, small);
+      bucket.files.clear();
+      await assert.rejects(
+        store.read(large),
+        /remove .*owner and data\/state; warning: .*"A damaged state"/,
+      );
+      assert.ok(store.has(large));
+    });
+    await loseIndex();
+    await rm(join(work, "a", "blobs", "owner"));
+    await during(async (store) => {
+      await areReadable(store, [...small.slice(-1), ...(await fill(store))]);
+      await settled(store);
+    });
+  });
+
+  test("two hosts with one prefix", async () => {
+    await during(settled, { owner: "b" });
+    await during(
+      async (second) => {
+        const all = await moved();
+        const others = await fill(second);
+        assert.match(await troubleOf(second), /give each host a prefix of its own/);
+        await areReadable(second, others);
+        await during((first) => areReadable(first, all));
+      },
+      { owner: "b" },
+    );
+  });
+
+  test("content that an earlier release moved is read, and claimed", async () => {
+    const all = await moved();
+    bucket.files.delete("owner");
+    await rm(join(work, "a", "blobs", "owner"));
+    const other = { bucket: new LastingBucket() };
+    assert.match(await during(troubleOf, other), /put \[blobs\] s3 back as it was/);
+    await during(async (store) => {
+      await areReadable(store, all);
+      await settled(store);
+    });
+    assert.equal(String(bucket.files.get("owner")), "a");
+  });
+
+  test("another host takes over the data and the prefix", async () => {
+    const all = await moved();
+    await rename(join(work, "a"), join(work, "b"));
+    assert.match(await during(troubleOf, { owner: "b" }), /delete that object/);
+    bucket.files.delete("owner");
+    await during((store) => settled(store).then(() => areReadable(store, all)), { owner: "b" });
+  });
+
+  test("a pack that comes back wrong once is asked for again", async (t) => {
+    const all = await moved();
+    const get = bucket.get.bind(bucket);
+    const wrong = t.mock.method(
+      bucket,
+      "get",
+      async (...[name, from, to]: Parameters<typeof get>) => {
+        if (!name.startsWith("packs/")) return get(name, from, to);
+        wrong.mock.restore();
+        return randomBytes(to - from);
+      },
+    );
+    await during(moveBack);
+    await during((store) => areReadable(store, all), { bucket: undefined });
+  });
+
+  test("a pack that is lost is reported, and then keeps the host in the bucket no longer", async () => {
+    const all = await moved();
+    bucket.files.delete("packs/00000000.log");
+    await during(async (store) => {
+      (store.cold ?? assert.fail("a bucket")).target = "disk";
+      assert.match(await troubleOf(store), /00000000.log is missing .* fsck --repair/);
+      assert.equal(all.filter((digest) => !store.has(digest)).length, 2);
+    });
+    await during(settled);
+    await during((store) => areReadable(store, all.slice(3)), { bucket: undefined });
+  });
+
+  test("an object that seemed to be gone is not deleted", async (t) => {
+    const all = await moved();
+    await during(async (store) => {
+      const get = bucket.get.bind(bucket);
+      const away = t.mock.method(bucket, "get", (...args: Parameters<typeof get>) =>
+        args[0] === "owner" ? get(...args) : Promise.resolve(undefined),
+      );
+      await assert.rejects(store.read(all[0]), { code: "BLOB_CORRUPT" });
+      away.mock.restore();
+      await settled(store);
+    });
+    await loseIndex();
+    await during((store) => areReadable(store, all));
+  });
+
+  test("a full disk while a file comes back", async (t) => {
+    const all = await moved();
+    const handle = await openFile(work);
+    await handle.close();
+    await during(async (store) => {
+      const short = async () => ({ bytesWritten: 1 });
+      const full = ["write", "writev"].map((name) =>
+        t.mock.method(Object.getPrototypeOf(handle), name, short),
+      );
+      await assert.rejects(store.read(all[0]), { code: "ENOSPC" });
+      for (const { mock } of full) mock.restore();
+      await areReadable(store, all);
+    });
+  });
+
+  test("damaged objects do not replace sound files on the way back to the disk", async () => {
+    const all = await moved({ cacheBytes: 1e9 });
+    for (const name of bucket.content) bucket.files.get(name)?.fill(7, 100, 108);
+    await during(moveBack, { cacheBytes: 1e9 });
+    assert.deepEqual([...bucket.files.keys()], []);
+    await loseIndex();
+    await during((store) => areReadable(store, all), { bucket: undefined });
+  });
+
+  test("an object is deleted only once the index durably says so", async (t) => {
+    const [large] = await moved();
+    await during(async (store, index) => {
+      await settled(store);
+      const steps: string[] = [];
+      const [flushed, remove] = [index.flushed.bind(index), bucket.remove.bind(bucket)];
+      t.mock.method(index, "flushed", () => flushed().then(() => void steps.push("flushed")));
+      t.mock.method(bucket, "remove", (name: string) => remove(name).then(() => steps.push(name)));
+      store.cold?.forget(`large/${large}`);
+      await until(() => bucket.removed.length > 0, 20_000, "it is deleted");
+      assert.deepEqual(steps.slice(0, 2), ["flushed", `large/${large}`]);
+    });
+  });
+});

@@ -1,0 +1,206 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { statSync } from "node:fs";
+import { cp, mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import type { Bucket, StateStore } from "../../../src/io/ports/index.ts";
+import {
+  type FileBlobStore,
+  openBlobStore,
+  openStateStore,
+} from "../../../src/io/storage/index.ts";
+import { PlainBucket } from "../../support/storage/plain-bucket.ts";
+import { until } from "../../support/until.ts";
+
+const large = (digest: string): string => `large/${digest}`;
+
+/** Runs `work` with a blob store that keeps nothing on the disk, and with the directory of that store. */
+async function withStore(
+  bucket: Bucket,
+  work: (store: FileBlobStore, directory: string) => Promise<void>,
+  wrap: (index: StateStore) => StateStore = (index) => index,
+) {
+  const home = await mkdtemp(join(tmpdir(), "smalti-cold-"));
+  const index = await openStateStore(join(home, "state"));
+  const directory = join(home, "blobs");
+  // The store itself keeps no process alive.
+  const alive = setInterval(() => undefined, 1000);
+  const store = await openBlobStore(directory, wrap(index), { bucket, cacheBytes: 0 });
+  try {
+    await work(store, directory);
+  } finally {
+    await store.close();
+    await index.close();
+    clearInterval(alive);
+    await rm(home, { recursive: true, force: true });
+  }
+}
+
+async function keep(store: FileBlobStore, bytes = 2_000_000) {
+  const content = randomBytes(bytes);
+  const digest = sha256(content);
+  await put(store, { digest, content });
+  return { digest, content };
+}
+
+async function put(store: FileBlobStore, { digest, content }: Awaited<ReturnType<typeof keep>>) {
+  const pieces = async function* () {
+    yield content;
+  };
+  await store.putLarge({ digest, size: content.length, offset: 0 }, pieces());
+}
+
+async function read(
+  store: FileBlobStore,
+  { digest, content }: Awaited<ReturnType<typeof keep>>,
+  from = 0,
+) {
+  const pieces: Uint8Array[] = [];
+  for await (const piece of store.stream(digest, from, from + 1000)) pieces.push(piece);
+  return Buffer.concat(pieces).equals(content.subarray(from, from + 1000));
+}
+
+test("a file that is read while its space is freed stays", async (t) => {
+  const bucket = new PlainBucket();
+  let aheadMs = 0;
+  const real = performance.now.bind(performance);
+  t.mock.method(performance, "now", () => real() + aheadMs);
+  let onSync: (() => Promise<void>) | undefined;
+  const wrap = (index: StateStore): StateStore =>
+    new Proxy(index, {
+      get(at, name: keyof StateStore) {
+        const value = at[name];
+        if (name !== "flushed") return typeof value === "function" ? value.bind(at) : value;
+        return async () => {
+          await at.flushed();
+          await onSync?.();
+        };
+      },
+    });
+  const work = async (store: FileBlobStore, directory: string): Promise<void> => {
+    const blob = await keep(store, 12 * 2 ** 20);
+    const path = join(directory, large(blob.digest));
+    await until(() => statSync(path).blocks === 0, 20_000, "the file is in the bucket alone");
+    assert.ok(await read(store, blob));
+    const isRead = new Promise<boolean>((resolve, reject) => {
+      const { blocks } = statSync(path);
+      // The disk space is about to be freed, and waits for the index. Now somebody reads another part of the file.
+      onSync = async () => {
+        onSync = undefined;
+        read(store, blob, 8 * 2 ** 20).then(resolve, reject);
+        await until(() => statSync(path).blocks > blocks, 20_000, "that part is here");
+      };
+    });
+    // The first use was long ago.
+    aheadMs = 31_000;
+    assert.ok(await isRead);
+    assert.ok(store.has(blob.digest));
+    assert.deepEqual(bucket.removed, []);
+  };
+  await withStore(bucket, work, wrap);
+});
+
+test("a file that the disk lost is read from the bucket", async () => {
+  const bucket = new PlainBucket();
+  await withStore(bucket, async (store, directory) => {
+    const blob = await keep(store);
+    await until(() => store.cold?.report().isSettled === true, 20_000, "all is in the bucket");
+    await rm(join(directory, large(blob.digest)));
+    assert.ok(await read(store, blob));
+    assert.deepEqual(bucket.removed, []);
+  });
+});
+
+test("a bucket that refuses to remove files still gets new ones", async () => {
+  const bucket = new PlainBucket();
+  await withStore(bucket, async (store) => {
+    const first = await keep(store);
+    await until(() => bucket.content.length === 1, 20_000, "the first file is there");
+    bucket.mayRemove = false;
+    await store.remove([first.digest]);
+    const isTold = () => /AccessDenied/.test(store.cold?.report().trouble ?? "");
+    await until(isTold, 20_000, "the refusal is reported");
+    const later = await keep(store);
+    await until(() => bucket.files.has(large(later.digest)), 20_000, "the next file is there");
+    await until(() => store.cold?.report().isSettled === true, 20_000, "nothing is left to do");
+    assert.ok(isTold());
+  });
+});
+
+test("a bucket at its quota gets rid of removed files before it takes new ones", async () => {
+  const bucket = new PlainBucket();
+  bucket.quota = 3_000_000;
+  await withStore(bucket, async (store) => {
+    const first = await keep(store);
+    await until(
+      () => bucket.files.has(large(first.digest)),
+      5000,
+      "the first one is in the bucket",
+    );
+    const second = await keep(store);
+    await until(
+      () => store.cold?.report().trouble !== undefined,
+      5000,
+      "the second one is refused",
+    );
+    await store.remove([first.digest]);
+    await until(
+      () => bucket.files.has(large(second.digest)),
+      20_000,
+      "the second one is in the bucket",
+    );
+  });
+});
+
+test("a file that was removed and stored again is kept after a power failure", async () => {
+  const bucket = new PlainBucket();
+  const home = await mkdtemp(join(tmpdir(), "smalti-again-"));
+  const open = async (index: StateStore, at: string) =>
+    openBlobStore(join(home, at), index, { bucket, cacheBytes: 1e9 });
+  const before = await openStateStore(join(home, "state"));
+  const store = await open(before, "blobs");
+  const blob = await keep(store);
+  await until(() => bucket.files.has(large(blob.digest)), 5000, "it is in the bucket");
+  bucket.mayRemove = false;
+  await store.remove([blob.digest]);
+  await before.flushed();
+  // All that is durable when the power fails: this index, and the files that were synced since.
+  await cp(join(home, "state"), join(home, "state-then"), { recursive: true });
+  await put(store, blob);
+  await cp(join(home, "blobs"), join(home, "blobs-then"), { recursive: true });
+  await store.close();
+  await before.close();
+  const after = await openStateStore(join(home, "state-then"));
+  const again = await open(after, "blobs-then");
+  try {
+    assert.ok(again.has(blob.digest) && (await read(again, blob)));
+  } finally {
+    await again.close();
+    await after.close();
+    await rm(home, { recursive: true, force: true });
+  }
+});
+
+test("one missing object keeps no other file in the bucket", async () => {
+  const bucket = new PlainBucket();
+  await withStore(bucket, async (store) => {
+    const blobs = [await keep(store), await keep(store), await keep(store)];
+    const { cold } = store;
+    assert.ok(cold);
+    await until(() => bucket.content.length === 3 && cold.report().isSettled, 20_000, "all moved");
+    const [lost = ""] = blobs.map(({ digest }) => large(digest)).sort();
+    bucket.files.delete(lost);
+    cold.target = "disk";
+    await until(() => cold.report().trouble !== undefined, 20_000, "the loss is reported");
+    assert.match(
+      cold.report().trouble ?? "",
+      new RegExp(`^memory: ${lost} is missing.*fsck --repair`),
+    );
+    assert.deepEqual(bucket.content, []);
+    const others = blobs.filter(({ digest }) => large(digest) !== lost);
+    for (const blob of others) assert.ok(await read(store, blob));
+  });
+});

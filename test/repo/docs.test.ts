@@ -1,0 +1,156 @@
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { limits } from "../../src/core/base/index.ts";
+import { outcomeCodesForDocs } from "../support/mirror/outcomes.ts";
+
+const root = fileURLToPath(new URL("../../..", import.meta.url));
+
+function sources(directory: string): string[] {
+  return readdirSync(join(root, directory)).flatMap((name) => {
+    const path = join(directory, name);
+    if (statSync(join(root, path)).isDirectory()) return sources(path);
+    return name.endsWith(".ts") && !name.endsWith(".test.ts")
+      ? [readFileSync(join(root, path), "utf8")]
+      : [];
+  });
+}
+
+/** Words in capitals that are not error codes. */
+const others = new Set([
+  "SMALTI_HOME",
+  "SMALTI_GENESIS",
+  "SMALTI_STATE",
+  "XDG_STATE_HOME",
+  "NO_COLOR",
+  "AWS_SESSION_TOKEN",
+  "HTTPS_PROXY",
+  "ALL_PROXY",
+  "NO_PROXY",
+]);
+/** Codes of one word. Their form does not tell them from other words in capitals. */
+const single = [
+  "CONFLICT",
+  "SILENT",
+  "BUSY",
+  "STOPPED",
+  "INCOMPLETE",
+  "USAGE",
+  "DUPLICATE",
+  "INTERNAL",
+  "MALFORMED",
+  "EXPIRED",
+  "REFUSED",
+  "REFOUNDED",
+  "STALE",
+  "FORK",
+  "INCONSISTENT",
+  "UNPROVEN",
+  "SOURCE",
+  "UNSIGNABLE",
+];
+/** Codes that the documentation lists as a family. */
+const families = /^RULE_A\d$/;
+
+test("docs/reference/errors.md lists exactly the codes in the sources", () => {
+  const text = sources("src").join("\n");
+  const inSources = new Set(single);
+  for (const [, code] of text.matchAll(/"([A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+)"/g)) {
+    if (code !== undefined && !others.has(code)) inSources.add(code);
+  }
+  const doc = readFileSync(join(root, "docs/reference/errors.md"), "utf8");
+  const inDoc = new Set(
+    [...doc.matchAll(/`([A-Z][A-Z0-9_]+)`/g)]
+      .map(([, code]) => code ?? "")
+      .filter((code) => !families.test(code)),
+  );
+  assert.deepEqual(
+    [...inSources].filter((code) => !inDoc.has(code)),
+    [],
+    "undocumented",
+  );
+  assert.deepEqual(
+    [...inDoc].filter((code) => !inSources.has(code)),
+    [],
+    "documented, but not in the sources",
+  );
+  for (const outcome of outcomeCodesForDocs) {
+    if (outcome !== "published")
+      assert.ok(inDoc.has(outcome.toUpperCase().replaceAll("-", "_")), outcome);
+  }
+});
+
+/** Builds the page from the object and the comments in its source. */
+function limitsPage(): string {
+  const source = readFileSync(join(root, "src/core/base/limits.ts"), "utf8");
+  const comments = new Map<string, string>();
+  for (const [, comment, name] of source.matchAll(/\/\*\* (.+?) \*\/\n {2}(\w+):/g)) {
+    if (comment !== undefined && name !== undefined) comments.set(name, comment);
+  }
+  const rows = Object.entries(limits).map(([name, value]) => {
+    const comment = comments.get(name);
+    assert.ok(comment, `the limit ${name} has a doc comment`);
+    return `| \`${name}\` | ${value.toLocaleString("en-US")} | ${comment} |`;
+  });
+  return `# Limits\n\nThe bounds that rooms share or that others can notice, from \`src/core/base/limits.ts\` (written by \`UPDATE=1 npm run check\`).\n\n| limit | value | what it bounds, and what happens there |\n|---|---|---|\n${rows.join("\n")}\n`;
+}
+
+test("docs/reference/limits.md matches the limits in the sources", () => {
+  const path = join(root, "docs/reference/limits.md");
+  const page = limitsPage();
+  if (process.env["UPDATE"] === "1") writeFileSync(path, page);
+  assert.equal(readFileSync(path, "utf8"), page);
+});
+
+test("docs/reference/wire.md describes every message", () => {
+  const page = readFileSync(join(root, "docs/reference/wire.md"), "utf8");
+  const numbers = [
+    ...["src/core/dag/messages.ts", "src/core/replica/messages.ts"],
+    "src/core/broadcast/relay-messages.ts",
+  ].flatMap((file) => {
+    const [, table = ""] =
+      /const codes = \{([^}]+)\}/.exec(readFileSync(join(root, file), "utf8")) ?? [];
+    return [...table.matchAll(/: (\d+)\b/g)].map(([, number]) => Number(number));
+  });
+  assert.equal(numbers.length, 19);
+  assert.equal(new Set(numbers).size, numbers.length, "each number belongs to one message");
+  for (const number of numbers)
+    assert.match(page, new RegExp(`\`\\[${number}[,\\]]`), `[${number}`);
+});
+
+test("links between documents point to existing files", () => {
+  const pages = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md", "CHANGELOG.md"];
+  const walk = (directory: string): void => {
+    for (const name of readdirSync(join(root, directory))) {
+      const path = join(directory, name);
+      if (statSync(join(root, path)).isDirectory()) walk(path);
+      else if (name.endsWith(".md")) pages.push(path);
+    }
+  };
+  walk("docs");
+  for (const page of pages) {
+    for (const [, target] of readFileSync(join(root, page), "utf8").matchAll(
+      /\]\(([^)#]+)[^)]*\)/g,
+    )) {
+      if (target === undefined || /^https?:/.test(target)) continue;
+      assert.doesNotThrow(() => statSync(join(root, page, "..", target)), `${page} → ${target}`);
+    }
+  }
+});
+
+test("every test that docs/protocol/liveness.md cites exists", () => {
+  const page = readFileSync(join(root, "docs/protocol/liveness.md"), "utf8");
+  const cited = [...page.matchAll(/`(test\/[\w/-]+\.test\.ts)`(?:, "([^"]+)")?/g)];
+  assert.ok(cited.length >= 15, "the page cites tests");
+  for (const [, file = "", name] of cited) {
+    const source = readFileSync(join(root, file), "utf8");
+    if (name !== undefined) assert.ok(source.includes(name), `${file} has a test "${name}"`);
+  }
+});
+
+test("every error has a code: src never throws a bare Error", () => {
+  const bare = sources("src").flatMap((text) => [...text.matchAll(/new Error\(/g)]);
+  assert.equal(bare.length, 0);
+});

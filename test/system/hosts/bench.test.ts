@@ -1,0 +1,86 @@
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { isLong } from "../../support/scope.ts";
+
+const main = fileURLToPath(new URL("../../../bench/main.js", import.meta.url));
+const run = promisify(execFile);
+
+type Row = Readonly<Record<string, unknown>>;
+
+/** Benchmarks of `npm run bench`, too small for meaningful figures: the test shows only that they work. */
+const quick = ["serve", "start"];
+const slow = [
+  "followers",
+  "growth",
+  "broadcast",
+  "mirror",
+  "flood",
+  "floor",
+  "command",
+  "uplink",
+  "boundaries",
+  "light",
+  "trees",
+  "large",
+  "failing",
+  "tail",
+  "arrivals",
+  "signing",
+  "protocols",
+  "write-check",
+];
+const names = isLong ? [...quick, ...slow] : quick;
+
+/** Benchmark → check that the measured work was done. */
+const checks: Readonly<Record<string, (rows: readonly Row[]) => void>> = {
+  serve: (rows) =>
+    assert.deepEqual(
+      new Set(rows.map((row) => row["workHash"])).size,
+      1,
+      "all servers sent the same bytes",
+    ),
+  start: (rows) =>
+    assert.ok(
+      rows.every((row) => Number(row["records"]) >= 5000),
+      "all records were read again",
+    ),
+  followers: (rows) =>
+    assert.ok(
+      rows.every((row) => Number(row["answers"]) > 0),
+      "the followers got answers",
+    ),
+  flood: (rows) => assert.ok(rows.every((row) => Number(row["servedPerS"]) > 0)),
+  growth: (rows) => assert.equal(rows.at(-1)?.["heights"], 10),
+  broadcast: (rows) => assert.ok(rows.every((row) => Number(row["messagesPerS"]) > 0)),
+  boundaries: (rows) => {
+    for (const { task, messages, lost, repeated } of rows)
+      assert.deepEqual([Number(messages) > 0, lost, repeated], [true, 0, 0], String(task));
+  },
+  mirror: (rows) => {
+    const movedMB = rows.map((row) => Number(row["movedMB"]));
+    assert.equal(movedMB[1], 0, "without a change, hosts fetch nothing");
+    assert.ok((movedMB[0] ?? 0) >= 1.6, "every host fetched all content");
+    assert.ok((movedMB.at(-1) ?? 9) < 1, "hosts fetch only the changed parts of a large file");
+  },
+};
+
+test("benchmarks run, and do the work that they measure", { timeout: 300_000 }, async () => {
+  const { stdout } = await run(process.execPath, [main, "--small", "--json", ...names], {
+    maxBuffer: 1 << 24,
+  });
+  const results = JSON.parse(stdout) as Readonly<Record<string, readonly Row[]>>;
+  assert.deepEqual(Object.keys(results), names);
+  for (const [name, rows] of Object.entries(results)) {
+    assert.ok(rows.length > 0, name);
+    for (const [i, row] of rows.entries()) {
+      for (const [column, value] of Object.entries(row))
+        if (typeof value === "number")
+          assert.ok(Number.isFinite(value) && value >= 0, `${name}[${i}].${column} is ${value}`);
+      if ("workHash" in row) assert.match(String(row["workHash"]), /^[0-9a-f]{16}$/, name);
+    }
+  }
+  for (const name of names) checks[name]?.(results[name] ?? []);
+});

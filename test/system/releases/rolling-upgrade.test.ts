@@ -1,0 +1,335 @@
+import assert from "node:assert/strict";
+import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { version } from "../../../src/app/host/config/index.ts";
+import { createTestnet, type TestnetOptions } from "../../../src/app/host/setup/index.ts";
+import { freePorts } from "../../../src/app/host/setup/ports.ts";
+import { defined, protocolVersions } from "../../../src/core/base/index.ts";
+import { createKeyFile, loadKeyFile } from "../../../src/io/files/index.ts";
+import { main } from "../../support/cli.ts";
+import { publishFile, untilProtocol } from "../../support/consensus/protocol.ts";
+import { noEvidence } from "../../support/consensus/signed-blocks.ts";
+import { checkHistory, Load } from "../../support/hosts/load.ts";
+import { HostProcess, Net, smalti, until } from "../../support/hosts/net.ts";
+import { buildRelease, type Release } from "../../support/hosts/released.ts";
+import { whenLong } from "../../support/scope.ts";
+import { needPythonPackage, runTool } from "../../support/tools.ts";
+
+// Every test that runs a released program is in this file, so that each release is built once.
+const commits = ["72dbc73", "e2358df"] as const;
+type Commit = (typeof commits)[number];
+const releases = new Map<Commit, Release>();
+const release = (commit: Commit): Release => defined(releases.get(commit), "the release is built");
+
+before(async () => {
+  for (const commit of commits) releases.set(commit, await buildRelease(commit));
+});
+after(async () => {
+  for (const built of releases.values()) await built.remove();
+});
+
+/** Starts a network of protocol version 1. `programOf` chooses each host's release. */
+async function startMixed(
+  options: Pick<TestnetOptions, "writers" | "readers" | "embargoes" | "jointKeys">,
+  programOf: (name: string) => string,
+): Promise<Net> {
+  const directory = await mkdtemp(join(tmpdir(), "smalti-net-"));
+  const net = new Net(await createTestnet({ ...options, directory, protocol: 1 }), directory);
+  for (const [name, host] of net.hosts) host.program = programOf(name);
+  await Promise.all([...net.hosts.values()].map((host) => host.start())).catch(
+    async (error: unknown) => {
+      await net.stop();
+      throw error;
+    },
+  );
+  return net;
+}
+
+/** Checks that the released clients get a file, knowing only the genesis. */
+async function assertDownloads(
+  { genesis, server }: Record<"genesis" | "server", string>,
+  text: string,
+  clients: readonly Commit[] = commits,
+): Promise<void> {
+  const args = ["files/text", "--genesis", genesis, "--from", server];
+  for (const commit of clients) {
+    const { stdout, stderr } = await smalti(["cat", ...args], { program: release(commit).main });
+    assert.equal(stdout, text, `${commit}: ${stderr}`);
+  }
+  needPythonPackage("cryptography");
+  const script = join(release("e2358df").directory, "docs/spec/client.py");
+  const { stdout, stderr } = await runTool("python3", [script, ...args]);
+  assert.equal(stdout, text, `client.py: ${stderr}`);
+}
+
+/** Makes a threshold key and an embargo with the commands of a release. Returns the id of the embargo. */
+async function dealShares(net: Net, program: string): Promise<string> {
+  const run = async (...args: readonly string[]): Promise<string> => {
+    const { code, stdout, stderr } = await smalti(args, { home: net.directory, program });
+    assert.equal(code, 0, stderr);
+    return stdout;
+  };
+  await run("key", "create", "joint");
+  await run("key", "sign", "joint", "signed/text", "--as", "signify");
+  const tree = await mkdtemp(join(net.directory, "tree-"));
+  await writeFile(join(tree, "text"), "not yet");
+  const at = new Date(Date.now() + 86_400_000).toISOString();
+  return JSON.parse(await run("publish", tree, "later", "--embargo", at, "-o", "json")).id;
+}
+
+/** Checks that the writers can still sign with that key, and open that embargo. */
+async function assertSharesWork(net: Net, embargo: string): Promise<void> {
+  await publishFile(net, "to sign\n", "signed");
+  assert.match(await net.must("ls", "signed"), /text\.sig/);
+  await net.must("embargo", "lift", embargo);
+  const isOut = async (): Promise<boolean> =>
+    (await net.run("cat", "later/text")).stdout === "not yet";
+  await until(isOut, 60_000, "the embargoed release appears");
+}
+
+for (const { commit, named, hasShares } of [
+  { commit: "72dbc73", named: "0.1.0", hasShares: false },
+  { commit: "e2358df", named: "0.2.0", hasShares: true },
+] as const)
+  describe(`a living network of release ${commit}`, () => {
+    let net: Net;
+    const loads: Load[] = [];
+
+    before(async () => {
+      const features = { embargoes: hasShares, jointKeys: hasShares };
+      net = await startMixed({ writers: 4, readers: 2, ...features }, () => release(commit).main);
+    });
+    after(() => net?.stop());
+
+    /** Restarts the hosts one by one with another program, while clients append and publish. */
+    async function move(program: string, order: readonly string[], name: string): Promise<void> {
+      const load = new Load(net, { seed: loads.length, name });
+      loads.push(load);
+      load.start({ clients: 3, publishEveryMs: 500 });
+      try {
+        for (const one of order) {
+          const host = net.host(one);
+          const [acked, published] = [load.acked.length, load.published.length];
+          await host.end();
+          host.program = program;
+          await host.start();
+          const isServed = (): boolean =>
+            load.acked.length > acked + 5 && load.published.length > published;
+          await until(isServed, 30_000, `the network takes updates beside ${one}`);
+          if (one !== order[0]) continue;
+          const status = await net.must("status");
+          for (const shown of [named, version])
+            assert.ok(status.includes(`release ${shown}`), status);
+        }
+      } finally {
+        await load.stop();
+      }
+      await checkHistory(net, loads);
+      await noEvidence(net);
+      for (const host of net.hosts.values())
+        assert.doesNotMatch(host.log, /MALFORMED|refused a peer/, `${host.host.name}`);
+    }
+
+    test("goes over to this one host by host, readers first, and back", whenLong, async () => {
+      await move(main, ["r0", "w1", "r1", "w3", "w0", "w2"], "first");
+      await move(release(commit).main, ["r1", "r0", "w3", "w2", "w1", "w0"], "down");
+    });
+
+    test("goes over to this one, readers last, and then to the newest protocol version", async () => {
+      const refused = await net.run("epoch", "upgrade", "--force");
+      assert.match(refused.stderr, /0 of 4 writers are ready.*even --force needs 3/);
+      const embargo = hasShares ? await dealShares(net, release(commit).main) : undefined;
+      if (commit === commits.at(-1)) {
+        // Until the protocol is upgraded, hosts can go back to the release before.
+        await move(main, ["w2", "r0"], "trial");
+        await move(release(commit).main, ["r0", "w2"], "back");
+      }
+      await move(main, ["w2", "w0", "w3", "w1", "r0", "r1"], "up");
+      await net.must("epoch", "upgrade");
+      await net.must("epoch", "end");
+      await untilProtocol(net, protocolVersions.newest);
+      await checkHistory(net, loads);
+      await publishFile(net, "upgraded");
+      // Clients of 72dbc73 never could read a genesis with these two features.
+      const clients = hasShares ? ([commit] as const) : commits;
+      await assertDownloads(
+        { genesis: net.testnet.genesisFile, server: net.host("w0").http },
+        "upgraded",
+        clients,
+      );
+      if (embargo !== undefined) await assertSharesWork(net, embargo);
+    });
+  });
+
+describe("hosts of earlier releases that a forced upgrade leaves behind", () => {
+  let net: Net;
+  const behind = (): readonly HostProcess[] => [net.host("w3"), net.host("r0")];
+
+  before(async () => {
+    const programs = new Map([
+      ["w3", release("e2358df").main],
+      ["r0", release("72dbc73").main],
+    ]);
+    net = await startMixed({ writers: 4, readers: 1 }, (name) => programs.get(name) ?? main);
+  });
+  after(() => net?.stop());
+
+  test("are named by the command, and serve nothing that follows it", async () => {
+    await net.must("epoch", "end");
+    await publishFile(net, "before");
+    await net.agree(1, 60_000);
+    const { code, stderr } = await net.run(
+      "epoch",
+      "upgrade",
+      "--force",
+      "--from",
+      ...[...net.hosts.values()].map(({ http }) => http),
+    );
+    assert.equal(code, 0, stderr);
+    for (const name of ["w3", "r0"])
+      assert.match(stderr, new RegExp(`warning: ${name} .*knows nothing of protocol versions`));
+    await publishFile(net, "after");
+    await net.must("epoch", "end");
+    for (const host of behind()) assert.equal((await host.tryStatus())?.height ?? 1, 1);
+  });
+
+  test("rebuild their state with this release, and the writer signs again", async () => {
+    for (const host of behind()) {
+      await host.end();
+      host.program = main;
+      await host.start();
+    }
+    await net.agree(2, 60_000);
+    await untilProtocol(net, protocolVersions.newest);
+    assert.match(net.host("w3").log, /an earlier release ignored an upgrade/);
+    await net.host("w0").end();
+    await publishFile(net, "with w3");
+    await net.host("w0").start();
+    await net.agree(3, 60_000);
+    await noEvidence(net);
+  });
+
+  test("cannot be downgraded any more, and lose nothing by the attempt", async () => {
+    const host = net.host("w3");
+    await host.end();
+    const { code } = await smalti(["start", "--home", host.host.home], {
+      program: release("e2358df").main,
+      killAfterMs: 60_000,
+    });
+    assert.equal(code, 8);
+    await host.start();
+    await net.agree(3, 60_000);
+  });
+});
+
+test("an upgrade that lacks a signature changes nothing for a released reader", async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), "smalti-net-"));
+  const net = new Net(
+    await createTestnet({ directory, writers: 1, readers: 1, protocol: 1 }),
+    directory,
+  );
+  t.after(() => net.stop());
+  const second = join(directory, "second.json");
+  const { publicKey } = await createKeyFile(second, "administrator");
+  const genesis = JSON.parse(await readFile(net.testnet.genesisFile, "utf8"));
+  const text = JSON.stringify({
+    ...genesis,
+    administrators: [...genesis.administrators, publicKey],
+    threshold: 2,
+  });
+  const homes = net.testnet.hosts.map(({ home }) => join(home, "config"));
+  for (const folder of [directory, ...homes]) await writeFile(join(folder, "genesis.json"), text);
+  const reader = net.host("r0");
+  reader.program = release("e2358df").main;
+  await Promise.all([net.host("w0").start(), reader.start()]);
+  const proposed = await smalti(["epoch", "upgrade", "-o", "json"], {
+    home: directory,
+    cwd: directory,
+  });
+  const file = join(directory, JSON.parse(proposed.stdout).file);
+  const body = Buffer.from(JSON.parse(await readFile(file, "utf8")).change, "base64");
+  const headers = { "content-type": "application/octet-stream" };
+  const sent = await fetch(`${net.host("w0").http}/.smalti/v1/changes`, {
+    method: "POST",
+    headers,
+    body,
+  });
+  assert.match(await sent.text(), /TOO_FEW_SIGNATURES/);
+  await publishFile(net, "proposed");
+  await net.agree(1, 60_000);
+  await reader.end();
+  reader.program = main;
+  await reader.start();
+  await net.must("epoch", "upgrade", "--proposal", file, "--sign-with", second);
+  await publishFile(net, "decided");
+  await net.agree(2, 60_000);
+  assert.ok(reader.isRunning, reader.log);
+});
+
+describe("released clients download from a new network, in its first epoch and in the next", () => {
+  let work: string;
+  const run = async (...args: readonly string[]): Promise<string> => {
+    const { code, stdout, stderr } = await smalti(args, { cwd: work, home: join(work, "net") });
+    assert.equal(code, 0, stderr);
+    return stdout;
+  };
+
+  /** Starts the sole writer of a network whose keys and genesis are in `directory`. */
+  async function download(directory: string, home: string, http: string): Promise<void> {
+    const host = new HostProcess({ name: "w0", role: "writer", home, http, admin: "" });
+    const genesis = join(directory, "genesis.json");
+    const on = ["--home", directory];
+    await host.start();
+    try {
+      assert.equal((await host.status()).protocol?.version, protocolVersions.newest);
+      const key = await loadKeyFile(join(directory, "keys", "publisher.json"));
+      await run("publisher", "grant", key.publicKey, "files", ...on);
+      for (const text of ["first", "second"]) {
+        const tree = await mkdtemp(join(work, "tree-"));
+        await writeFile(join(tree, "text"), text);
+        await run("publish", tree, "files", ...on);
+        await assertDownloads({ genesis, server: http }, text);
+        if (text === "first") await run("epoch", "end", ...on);
+      }
+    } finally {
+      await host.end();
+    }
+  }
+
+  before(async () => {
+    work = await mkdtemp(join(tmpdir(), "smalti-new-"));
+  });
+  after(() => rm(work, { recursive: true, force: true }));
+
+  test("of smalti testnet", async () => {
+    const { directory, hosts } = JSON.parse(
+      await run("testnet", "--writers", "1", "--readers", "0", "--json"),
+    );
+    await download(directory, hosts[0].home, hosts[0].http);
+  });
+
+  test("of smalti genesis make", async () => {
+    const directory = join(work, "made");
+    const home = join(directory, "w0");
+    const [listen = "", links = "", admin = ""] = (await freePorts(3)).map(
+      (port) => `127.0.0.1:${port}`,
+    );
+    const addresses = ["--listen", listen, "--net", links, "--admin", admin];
+    await writeFile(
+      join(work, "w0.json"),
+      await run("init", "--home", home, "--role", "writer", ...addresses, "-o", "json"),
+    );
+    await createKeyFile(join(directory, "keys", "publisher.json"), "publisher");
+    const { publicKey } = await createKeyFile(
+      join(directory, "keys", "administrator.json"),
+      "administrator",
+    );
+    const genesis = join(directory, "genesis.json");
+    const flags = ["--embargoes", "--joint-keys", "--administrator", publicKey, "--out", genesis];
+    await run("genesis", "make", "--name", "new", "--writer", "w0.json", ...flags);
+    await cp(genesis, join(home, "config", "genesis.json"));
+    await download(directory, home, `http://${listen}`);
+  });
+});

@@ -1,0 +1,226 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { appendFile, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { CollectionReport } from "../../../src/app/host/node/index.ts";
+import { type HostProcess, type Net, smalti, until } from "../../support/hosts/net.ts";
+import { startTuned } from "../../support/hosts/repute.ts";
+import { freshReader } from "../../support/hosts/split.ts";
+import { isLong } from "../../support/scope.ts";
+
+/** How often old content is published again while hosts collect garbage. */
+const again = isLong ? 12 : 4;
+/** Last height of the tests. */
+const last = again + 9;
+
+/** Each height has a small and a large file of its own, and a file that all heights share. */
+describe("garbage collection in running hosts", () => {
+  let net: Net;
+  let work: string;
+  let reader: HostProcess;
+  let fresh: HostProcess | undefined;
+  const larges = Array.from({ length: 6 }, () => randomBytes(700_000));
+
+  const publish = async (version: number): Promise<void> => {
+    await writeFile(join(work, "version.txt"), `version ${version}\n`);
+    await writeFile(join(work, "large.bin"), larges[version - 1] ?? "");
+    await writeFile(join(work, "same.txt"), "always the same");
+    await net.must("publish", work, "demo");
+  };
+  const at = (height: number | string, path: string, host = reader): Promise<Response> =>
+    fetch(`${host.http}/@${height}/demo/${path}`);
+  const gc = async (host: HostProcess, ...args: string[]): Promise<CollectionReport> => {
+    const ran = await smalti(["gc", "--home", host.host.home, "-o", "json", ...args]);
+    assert.equal(ran.code, 0, ran.stderr);
+    return JSON.parse(ran.stdout) as CollectionReport;
+  };
+
+  before(async () => {
+    work = await mkdtemp(join(tmpdir(), "smalti-gc-"));
+    net = await startTuned({ writers: 4, readers: 2 }, ({ host }) =>
+      host.name === "r1" ? "" : '\n[retain]\nheights = "2"\nevery_s = 100000\n',
+    );
+    reader = net.host("r0");
+    for (const version of [1, 2, 3, 4]) {
+      await publish(version);
+      // Height 2 gets a name. That takes height 3, so that versions 3 and 4 have the heights 4 and 5.
+      if (version === 2) await net.must("snapshot", "create", "second");
+    }
+    await net.agree(5);
+  });
+  after(async () => {
+    await fresh?.end("SIGKILL");
+    await net.stop();
+    await rm(work, { recursive: true, force: true });
+  });
+
+  test("a dry run reports what it would remove, and removes nothing", async () => {
+    const report = await gc(reader, "--dry-run");
+    assert.deepEqual(report.heights, { newest: 5, from: 4, more: [2] });
+    assert.equal(report.removed, 2, JSON.stringify(report));
+    assert.ok(report.removedBytes > 700_000);
+    for (const height of [1, 2, 3, 4, 5]) assert.equal((await at(height, "large.bin")).status, 200);
+  });
+
+  test("a collection removes old content, but not that of recent and named heights", async () => {
+    const report = await gc(reader);
+    assert.equal(report.removed, 2);
+    const files = await readdir(join(reader.host.home, "data", "blobs", "large"));
+    assert.equal(files.filter((name) => !name.endsWith(".chunks")).length, 3);
+    for (const [height, version] of [
+      [2, 2],
+      [3, 2],
+      [4, 3],
+      [5, 4],
+      ["second", 2],
+    ] as const) {
+      assert.equal(
+        await (await at(height, "version.txt")).text(),
+        `version ${version}\n`,
+        `height ${height}`,
+      );
+      const large = Buffer.from(await (await at(height, "large.bin")).arrayBuffer());
+      assert.ok(large.equals(larges[version - 1] ?? Buffer.alloc(0)), `height ${height}`);
+    }
+    for (const path of ["version.txt", "large.bin"]) {
+      const gone = await at(1, path);
+      assert.equal(gone.status, 410, path);
+      assert.equal(((await gone.json()) as { code: string }).code, "NOT_KEPT");
+    }
+    // Content that a kept height shares is served for a removed height too.
+    assert.equal(await (await at(1, "same.txt")).text(), "always the same");
+    // The listing of a removed height is still proven. Its content is available from other mirrors.
+    assert.match(
+      await net.must("ls", "demo", "--height", "1", "--from", reader.http),
+      /version\.txt/,
+    );
+    assert.equal((await at(1, "version.txt", net.host("r1"))).status, 200);
+    const cat = [
+      "cat",
+      "demo/version.txt",
+      "--height",
+      "1",
+      "--from",
+      reader.http,
+      net.host("r1").http,
+    ];
+    assert.equal(await net.must(...cat), "version 1\n");
+    const again = await gc(reader);
+    assert.deepEqual([again.removed, again.missing], [0, 0]);
+  });
+
+  test("removed content can be published again", async () => {
+    for (const host of net.writers) assert.equal((await gc(host)).removed, 2, host.host.name);
+    await writeFile(join(work, "version.txt"), "version 1\n");
+    await writeFile(join(work, "large.bin"), larges[0] ?? "");
+    await net.must("publish", work, "demo");
+    await net.agree(6);
+    const large = Buffer.from(await (await at(6, "large.bin")).arrayBuffer());
+    assert.ok(large.equals(larges[0] ?? Buffer.alloc(0)));
+  });
+
+  test("continuous collections lose no content that is being published", async () => {
+    const height = (await reader.status()).height;
+    let isDone = false;
+    let runs = 0;
+    const collecting = (async () => {
+      while (!isDone) {
+        await Promise.all(
+          [...net.writers, reader].map(({ host }) =>
+            fetch(`${host.admin}/gc`, { method: "POST" }).then((answer) => answer.json()),
+          ),
+        );
+        runs++;
+        await sleep(50);
+      }
+    })();
+    // Each publish brings back old content, right after its removal or just before.
+    for (let i = 0; i < again; i++) await publish(1 + ((i + 1) % 4));
+    isDone = true;
+    await collecting;
+    assert.ok(runs > again, `${runs} collections`);
+    await net.agree(height + again);
+    for (const host of net.hosts.values()) {
+      const large = Buffer.from(await (await at(height + again, "large.bin", host)).arrayBuffer());
+      assert.ok(large.equals(larges[0] ?? Buffer.alloc(0)), host.host.name);
+      assert.equal(await (await at(height + again, "version.txt", host)).text(), "version 1\n");
+    }
+    // All writers have the same blobs left: those of kept heights, and all change lists.
+    const left = await Promise.all(
+      net.writers.map(async (host) => {
+        const { blobs, removed } = await gc(host);
+        return blobs - removed;
+      }),
+    );
+    assert.equal(new Set(left).size, 1, left.join(" "));
+    assert.ok((left[0] ?? 0) > height + again, left.join(" "));
+    const dropped = 'smalti_dropped_total{code="BLOB_LOST"}';
+    for (const host of net.hosts.values()) assert.equal(await host.metric(dropped), 0);
+  });
+
+  test("a host fetches removed content again once its height gets a name", async () => {
+    await gc(reader);
+    assert.equal(
+      (await at(3, "version.txt")).status,
+      200,
+      "height 3 has the content of height 2, which has a name",
+    );
+    await publish(5);
+    await publish(6);
+    await net.agree(last - 1);
+    await gc(reader);
+    assert.equal((await at(5, "large.bin")).status, 410);
+    await net.must("snapshot", "create", "fourth", "--height", "5");
+    await net.agree(last);
+    // Only r1, which keeps everything, has the content.
+    await reader.end();
+    await appendFile(
+      join(reader.host.home, "config", "config.toml"),
+      `\n[sync]\nfrom = ["${net.host("r1").http}", "${net.host("w0").http}"]\n`,
+    );
+    await reader.start();
+    await net.agree(last);
+    const report = await gc(reader);
+    assert.ok(report.fetched >= 1 && report.fetched === report.missing, JSON.stringify(report));
+    assert.equal(await (await at("fourth", "version.txt")).text(), "version 4\n");
+  });
+
+  test("a new reader reaches the newest height although its sources lack old content", async () => {
+    fresh = await freshReader(net, "late", net.host("w1"));
+    const sources = net.writers.map(({ http }) => `"${http}"`).join(", ");
+    await appendFile(
+      join(fresh.host.home, "config", "config.toml"),
+      `\n[sync]\nfrom = [${sources}]\n`,
+    );
+    for (const host of net.writers) await gc(host);
+    await fresh.start();
+    const it = fresh;
+    await until(
+      async () => (await it.status()).height === last,
+      60_000,
+      "the new reader is at the last height",
+    );
+    const large = Buffer.from(await (await at(last, "large.bin", it)).arrayBuffer());
+    assert.equal(
+      larges.findIndex((one) => one.equals(large)),
+      5,
+      String(large.length),
+    );
+  });
+
+  test("fsck ignores removed content, and reports missing content of kept heights", async () => {
+    await reader.end();
+    const fsck = (): ReturnType<typeof smalti> =>
+      smalti(["fsck", "--home", reader.host.home, "-o", "json"]);
+    const whole = await fsck();
+    assert.equal(whole.code, 0, whole.stdout + whole.stderr);
+    const large = join(reader.host.home, "data", "blobs", "large");
+    const [name = ""] = (await readdir(large)).filter((one) => !one.endsWith(".chunks"));
+    assert.ok((await stat(join(large, name))).size > 0);
+    await rm(join(large, name));
+    assert.notEqual((await fsck()).code, 0);
+  });
+});

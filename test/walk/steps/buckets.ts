@@ -1,0 +1,96 @@
+import assert from "node:assert/strict";
+import { appendFile, readdir, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Prng } from "../../../src/core/base/index.ts";
+import { loadKeyFile } from "../../../src/io/files/index.ts";
+import type { Operation } from "../operation.ts";
+import { anyWriter, isCalm, type WalkHost, type World } from "../world.ts";
+import { start, stop } from "./accidents.ts";
+
+/** Time after which a host has freed the local copy of a file that nobody reads, milliseconds. */
+const freedMs = 45_000;
+
+const inBucket = ({ hosts, model }: World): readonly WalkHost[] =>
+  hosts.filter(({ name, isRunning }) => isRunning && model.inBucket.has(name));
+
+/** Nothing is removed in a walk, so the bucket must have every large file whose local copy a host has freed. */
+export async function compareBucket(world: World): Promise<void> {
+  const { bucket } = world;
+  assert.deepEqual(bucket.deleted, [], "nobody deletes content in the bucket");
+  for (const { name, home } of inBucket(world)) {
+    const { signer } = await loadKeyFile(join(home, "config", "keys", "node.json"), "node");
+    const directory = join(home, "data", "blobs", "large");
+    for (const file of (await readdir(directory)).filter((one) => /^[0-9a-f]{64}$/.test(one))) {
+      const { blocks, size } = await stat(join(directory, file));
+      const kept = bucket.objects.get(`${signer.publicKey.slice(0, 16)}/large/${file}`);
+      if (blocks === 0) assert.equal(kept?.length, size, `the bucket has what ${name} has freed`);
+    }
+  }
+}
+
+/** Publishes one file of at least so many bytes, and waits until hosts with a bucket may have freed their copies. */
+async function publishCold(world: World, bytes: number, random: Prng): Promise<void> {
+  const files = new Map([["f", `${random.next()} `.padEnd(bytes, "cold")]]);
+  const options = ["--delete", "--key", world.net.publisherKey];
+  await world.type("publish", await world.tree(files), "cold", ...options);
+  world.model.files.set("cold", files);
+  await sleep(freedMs);
+}
+
+/** Content in a bucket, and the ways in which a bucket fails. */
+export const buckets = {
+  "move a host's content to a bucket": {
+    weight: 2,
+    isSteady: true,
+    when: isCalm,
+    run: async (world, random) => {
+      const name = anyWriter(world.model, random);
+      const { home } = world.host(name);
+      if (world.model.inBucket.has(name)) return;
+      world.model.inBucket.add(name);
+      await stop(world, name);
+      const s3 = `{ endpoint = "${world.bucket.endpoint}", bucket = "b" }`;
+      world.typed.push(
+        `kill ${name}; echo '[blobs] s3 = …, cache = "0"' >> ${name}/config/config.toml`,
+      );
+      await appendFile(join(home, "config", "config.toml"), `\n[blobs]\ns3 = ${s3}\ncache = "0"\n`);
+      const keys = '{ "accessKeyId": "a", "secretAccessKey": "s" }';
+      await writeFile(join(home, "config", "keys", "s3.json"), keys, { mode: 0o600 });
+      await start(world, name);
+    },
+  },
+  "the bucket is away": {
+    weight: 4,
+    when: (model) => model.stopped.size === 0 && model.inBucket.size > 0,
+    run: async (world, random) => {
+      const fault = random.below(3) === 0 ? "login" : "gone";
+      await publishCold(world, 200_000, random);
+      world.bucket.fault = fault;
+      world.typed.push(`# the bucket is away for a second (${fault})`);
+      // Meanwhile, people read from the hosts that keep their content there.
+      for (const { url } of inBucket(world)) {
+        const into = join(world.directory, `got-${random.next()}`);
+        const asked = ["--genesis", world.net.genesisFile, "--from", url];
+        await world
+          .run(["get", "cold", into, ...asked], [], { killAfterMs: 1000 })
+          .catch(() => undefined);
+      }
+      await sleep(1000);
+      world.bucket.fault = undefined;
+    },
+  },
+  "the bucket fails to join the parts of a file": {
+    weight: 3,
+    when: (model) => model.stopped.size === 0 && model.inBucket.size > 0,
+    run: async (world, random) => {
+      world.typed.push("# the bucket ends each upload in parts with 200 and an error");
+      world.bucket.fault = "unjoined";
+      await publishCold(world, 8 * 2 ** 20 + 1, random);
+      world.bucket.fault = undefined;
+      await compareBucket(world);
+      // Else every later step would read it again.
+      await publishCold(world, 1, random);
+    },
+  },
+} as const satisfies Record<string, Operation>;

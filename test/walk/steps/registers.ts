@@ -1,0 +1,30 @@
+import assert from "node:assert/strict";
+import { registersOf } from "../../../src/app/client/registers/index.ts";
+import { until } from "../../support/until.ts";
+import type { World } from "../world.ts";
+
+/** Reads a register as a new client. An error says nothing about its value, but every answer must be right. */
+export async function readRegister({ model, servers, net }: World, name: string): Promise<unknown> {
+  let found: string | undefined;
+  try {
+    const { record } = await registersOf(net.trust, { servers }).read(name);
+    found = record?.value && Buffer.from(record.value).toString();
+  } catch (error) {
+    return error;
+  }
+  if (model.unsure.delete(name) && found === undefined) model.registers.set(name, undefined);
+  assert.equal(found, model.registers.get(name), `register ${name}`);
+  return undefined;
+}
+
+/** Compares all registers with the model. Each must be readable within `waitMs`. */
+export async function compareRegisters(world: World, waitMs: number): Promise<void> {
+  for (const name of world.model.registers.keys()) {
+    let why: unknown;
+    const isRead = async (): Promise<boolean> => {
+      why = await readRegister(world, name);
+      return why === undefined;
+    };
+    await until(isRead, waitMs, () => `register ${name} can be read (${String(why)})`);
+  }
+}
