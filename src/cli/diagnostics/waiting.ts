@@ -1,9 +1,8 @@
 import * as v from "valibot";
 import { askAny, type EpochTrust } from "../../app/client/trees/index.ts";
-import type { Wait } from "../../app/shared/async/index.ts";
 import { askFields, askJson } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
-import { stuckAmong } from "../../core/time/index.ts";
+import { stuckAmong, type Wait } from "../../core/time/index.ts";
 import {
   certifiedRules,
   type UnusableKey,

@@ -8,4 +8,4 @@ export {
   readTime,
   requestTime,
 } from "./roughtime.ts";
-export { stuckAmong } from "./wait-graph.ts";
+export { stuckAmong, type Wait } from "./wait-graph.ts";

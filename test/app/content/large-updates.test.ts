@@ -69,7 +69,7 @@ test("a large heap is collected long before it has grown fourfold", whenAll, asy
   const program = `
     import { getHeapStatistics } from "node:v8";
     import { setTimeout } from "node:timers/promises";
-    import { steerHeapGrowth } from ${JSON.stringify(import.meta.resolve("../../src/cli/heap-growth.js"))};
+    import { steerHeapGrowth } from ${JSON.stringify(import.meta.resolve("../../../src/cli/hosts/heap-growth.js"))};
     steerHeapGrowth({ role: "writer" });
     const parts = Array.from({ length: 12_000 }, () => Array(1000).fill(0));
     // Timers run in their order, so it has looked at the heap by then.

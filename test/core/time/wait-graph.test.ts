@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Wait } from "../../../src/app/shared/async/index.ts";
 import { Prng } from "../../../src/core/base/index.ts";
-import { stuckAmong } from "../../../src/core/time/index.ts";
+import { stuckAmong, type Wait } from "../../../src/core/time/index.ts";
 
 const graph = (waits: Readonly<Record<string, Wait>>): string[] =>
   [...stuckAmong(new Map(Object.entries(waits)))].sort();

@@ -127,7 +127,7 @@ export class SharedEffects {
       case "height":
         return content.goOn();
       case "unsealed":
-        return content.unsealer.open(event);
+        return this.#here.unsealer.open(event);
       case "ignored":
         return metrics.dropped.inc({ code: event.code });
       case "skipped":

@@ -4,6 +4,7 @@ import type { MirrorState, MirrorView } from "../../../core/mirror/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { Signal } from "../../shared/async/index.ts";
 import { ContentFetcher, Errands, LargeIntake } from "../content/index.ts";
+import { Unsealer } from "../embargo/index.ts";
 import { FileIndex } from "../file-index/index.ts";
 import { Content } from "../retention/index.ts";
 import { Archive, type HostStore, keepSplit } from "../store/index.ts";
@@ -23,6 +24,7 @@ export interface Here {
   readonly intake: LargeIntake;
   readonly errands: Errands;
   readonly content: Content;
+  readonly unsealer: Unsealer;
   readonly files: FileIndex;
   /** The newest certified checkpoints, and which of them is served. */
   readonly heads: Heads;
@@ -88,7 +90,9 @@ export function openHere(
   });
   const news = new Signal();
   const errands = new Errands({ news, log, fatal });
+  const unsealer = new Unsealer({ blobs: store.blobs, state, archive, errands, log });
   const content = new Content({
+    decryptedContent: (update) => unsealer.contentOf(update),
     ...{ settings: config, store, archive, fetcher, errands, log, metrics },
     newest: () => present().state.height,
     onComplete: (height, changes) => {
@@ -118,6 +122,7 @@ export function openHere(
   });
   return {
     skips,
+    unsealer,
     ...{ network, store, archive, news, fetcher, errands, content, files, heads, feed, follow },
     ...{ intake, tickets, log, metrics, isTrusted, end },
   };

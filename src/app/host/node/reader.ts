@@ -8,8 +8,8 @@ import { hopsFrom } from "../../client/trees/index.ts";
 import { broughtBytesMax, FairQueue, type Service } from "../../shared/async/index.ts";
 import { type Reach, ServerError } from "../../shared/http/index.ts";
 import { groupsAt, SplitReachedError, storeHops } from "../committee/index.ts";
-import { type Need } from "../content/index.ts";
-import { type Neighbours } from "../discovery/index.ts";
+import type { Need } from "../content/index.ts";
+import type { Neighbours } from "../discovery/index.ts";
 import type { OpinionRow } from "../gateway/index.ts";
 import { HostLoop, type LaterEffect, type ReaderRole } from "../loop/index.ts";
 import {
@@ -236,7 +236,7 @@ export class Reader implements ReaderRole, Service {
   }
 
   start(): void {
-    this.#here.content.unsealer.resume(this.state);
+    this.#here.unsealer.resume(this.state);
     this.#loop.push({ type: "start" });
     this.#isStarted = true;
     this.#asker.look();

@@ -114,7 +114,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
   async start(): Promise<void> {
     this.#links = await this.#connect(this);
     this.push({ type: "start" });
-    this.#here.content.unsealer.resume(this.state);
+    this.#here.unsealer.resume(this.state);
     this.#updates.resume();
   }
 

@@ -11,10 +11,8 @@ interface HeldParts {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly archive: Pick<Archive, "outcome">;
-  readonly content: {
-    before(trees: Digest | undefined): Before;
-    readonly unsealer: { contentOf(update: Digest): Promise<void> };
-  };
+  readonly content: { before(trees: Digest | undefined): Before };
+  readonly unsealer: { contentOf(update: Digest): Promise<void> };
   readonly fetcher: Pick<ContentFetcher, "ensure">;
   readonly errands: Errands;
   readonly witness: Witness;
@@ -71,7 +69,7 @@ export class HeldUpdates {
     const hasOutcome = (): boolean => archive.outcome(id) !== undefined;
     const isThere = author !== undefined && author !== self;
     const hint = isThere ? network.writers[author]?.http : undefined;
-    await content.unsealer.contentOf(id);
+    await this.#of.unsealer.contentOf(id);
     await errands.run("hold an update", async () => {
       const before = content.before(state().trees);
       const from = { hint, before, isWanted: () => !hasOutcome() };

@@ -9,7 +9,6 @@ import {
   type Errands,
   LostBlobs,
 } from "../content/index.ts";
-import { Unsealer } from "../embargo/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { Holdings } from "./holdings.ts";
@@ -38,6 +37,8 @@ interface ContentParts {
   readonly errands: Errands;
   readonly log: Log;
   readonly metrics: Metrics;
+  /** Decrypts the content of a released embargo. */
+  readonly decryptedContent: (update: Digest) => Promise<void>;
   /** The newest executed height. */
   readonly newest: () => number;
   /** Called when all content up to a height is here. `changes` is the change list that led to it, if there is one. */
@@ -47,7 +48,6 @@ interface ContentParts {
 /** The content that a host keeps: fetches what is missing, and knows up to which height it is complete. */
 export class Content {
   readonly retainer: Retainer;
-  readonly unsealer: Unsealer;
   readonly #of: ContentParts;
   readonly #completion: Completion;
   readonly #lost: LostBlobs;
@@ -64,11 +64,9 @@ export class Content {
       holdings: new Holdings(settings.mirror.trees, state, { isNew, hasRoom }),
       ...{ state, archive, newest, before },
     });
-    const { blobs } = store;
-    this.unsealer = new Unsealer({ blobs, state, archive, errands, log: of.log });
     this.#completion = new Completion({
       ...{ state, archive, fetcher, newest, before },
-      unsealed: (update) => this.unsealer.contentOf(update),
+      unsealed: of.decryptedContent,
       retainer: this.retainer,
       untilDone: (what, work) => errands.run(what, work),
       wholeTrees: (height) => bringTrees({ ...this.#by, holding: this.retainer.holding }, height),
