@@ -126,7 +126,7 @@ export class TwinsScenario {
       this.#step(i, { type: "submit", ticket: 1, segment: segmentOf(0, [Buffer.from(`by ${i}`)]) });
       this.#step(i, { type: "reachable", authors });
     }
-    while (this.#goOn());
+    while (this.#advance());
     return this.#outcome();
   }
 
@@ -147,7 +147,7 @@ export class TwinsScenario {
    * Delivers all messages, then fires time-outs, then heals the lowest divided round. Returns false when nothing is
    * left to do.
    */
-  #goOn(): boolean {
+  #advance(): boolean {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       this.#hasNews = false;
       this.#deliver(next);

@@ -126,10 +126,10 @@ export abstract class SimHost {
   pause(forMs: number): void {
     if (!this.isUp || this.isPaused) return;
     this.isPaused = true;
-    this.world.scheduler.after(forMs, () => this.#goOn());
+    this.world.scheduler.after(forMs, () => this.#advance());
   }
 
-  #goOn(): void {
+  #advance(): void {
     this.isPaused = false;
     for (const run of this.#missed.splice(0)) run();
   }

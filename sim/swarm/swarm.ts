@@ -7,7 +7,7 @@ import { SwarmHost, type SwarmKind, type SwarmWorld } from "./swarm-host.ts";
 
 const startMs = 1_700_000_000_000;
 /** Time-out for an answer, milliseconds. */
-const patienceMs = 5000;
+const timeoutMs = 5000;
 /** Size of a message with news: a range of commits and a checkpoint, bytes. */
 const newsBytes = 700;
 const askBytes = 120;
@@ -120,10 +120,10 @@ export class Swarm implements SwarmWorld {
       });
     };
     if (to === undefined || !this.#arrives(from, to, encounter.message.length))
-      return give(undefined, patienceMs);
+      return give(undefined, timeoutMs);
     this.after(this.#delayMs, () => {
       const answer = to.gossip.asked(encounter.message, this.nowMs);
-      if (!answer.ok || !this.#arrives(to, from, answer.value.length)) give(undefined, patienceMs);
+      if (!answer.ok || !this.#arrives(to, from, answer.value.length)) give(undefined, timeoutMs);
       else give(answer.value, this.#delayMs);
     });
   }
@@ -132,7 +132,7 @@ export class Swarm implements SwarmWorld {
     const to = this.#byUrl.get(ask.source);
     const isThere = to !== undefined && this.#arrives(from, to, askBytes);
     if (!isThere) {
-      this.after(patienceMs, () => {
+      this.after(timeoutMs, () => {
         from.following.told(ask, "silent", this.nowMs);
         from.look();
       });
@@ -151,7 +151,7 @@ export class Swarm implements SwarmWorld {
   ): void {
     const [isNews, sentMs] = [told === "news", this.nowMs];
     const isLost = !this.#arrives(from, to, isNews ? newsBytes : askBytes);
-    this.after(isLost ? patienceMs : this.#delayMs, () => {
+    this.after(isLost ? timeoutMs : this.#delayMs, () => {
       const { commit } = progress;
       if (!isLost && isNews && commit > to.progress.commit)
         this.ways.push({ from, to, sentMs, atMs: this.nowMs, commit });

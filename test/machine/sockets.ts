@@ -85,7 +85,7 @@ export class MemorySocket extends Duplex {
   #idle: Event | undefined;
   #sending = 0;
   /** Continues the sender, which waits for room. */
-  #goOn: (() => void) | undefined;
+  #advance: (() => void) | undefined;
   /** Bytes that arrived while nobody read. */
   #unread = 0;
   #isBroken = false;
@@ -121,7 +121,7 @@ export class MemorySocket extends Duplex {
     this.#sending += bytes.length;
     this.#send((to) => to.#receive(bytes));
     if (this.#sending < windowBytes) done();
-    else this.#goOn = done;
+    else this.#advance = done;
   }
 
   #receive(bytes: Buffer): void {
@@ -135,10 +135,10 @@ export class MemorySocket extends Duplex {
   #taken(bytes: number): void {
     this.#send((to) => {
       to.#sending -= bytes;
-      const goOn = to.#goOn;
-      if (goOn === undefined || to.#sending >= windowBytes) return;
-      to.#goOn = undefined;
-      goOn();
+      const advance = to.#advance;
+      if (advance === undefined || to.#sending >= windowBytes) return;
+      to.#advance = undefined;
+      advance();
     });
   }
 
@@ -177,9 +177,9 @@ export class MemorySocket extends Duplex {
   /** The other end is gone. */
   #breakOff(): void {
     this.#isBroken = true;
-    const goOn = this.#goOn;
-    this.#goOn = undefined;
-    goOn?.();
+    const advance = this.#advance;
+    this.#advance = undefined;
+    advance?.();
     if (!this.readableEnded && !this.destroyed) this.push(null);
   }
 

@@ -80,7 +80,7 @@ function servedHeights({
 }: EpochTrust): Promise<readonly { readonly name: string; readonly height: number | undefined }[]> {
   return Promise.all(
     network.writers.map(async ({ name, http }) => {
-      const said = await askFields(`${http}/.smalti/status.json`, { patienceMs: 1500 }).catch(
+      const said = await askFields(`${http}/.smalti/status.json`, { timeoutMs: 1500 }).catch(
         () => undefined,
       );
       const { height: served } = said ?? {};

@@ -76,9 +76,7 @@ async function reportsFrom<Row>(
   },
 ): Promise<readonly Reports<Row>[]> {
   const responses = await mostOf(servers, async (server, signal) =>
-    list.parse(
-      await askJson(`${server}/.smalti/v1/${list.path}`, { signal, patienceMs: timeoutMs }),
-    ),
+    list.parse(await askJson(`${server}/.smalti/v1/${list.path}`, { signal, timeoutMs })),
   );
   const byId = new Map<string, [Row, ...Row[]]>();
   // A server counts once, however often it repeats a row.

@@ -74,7 +74,7 @@ export type Ordered = Pick<
 >;
 
 /** Time in which a writer must tell its status, and what waits, milliseconds. */
-const patienceMs = { status: 1500, report: 3000 };
+const timeoutMs = { status: 1500, report: 3000 };
 
 /** Asks the writers whose names are in `up`. */
 async function reports(
@@ -86,7 +86,7 @@ async function reports(
     writers.map(async ({ name, http }) => {
       if (!up.has(name)) return [name, undefined] as const;
       const url = `${http}/.smalti/v1/waiting`;
-      const json = await askJson<unknown>(url, { patienceMs: patienceMs.report }).catch(
+      const json = await askJson<unknown>(url, { timeoutMs: timeoutMs.report }).catch(
         () => undefined,
       );
       const read = v.safeParse(report, json);
@@ -107,7 +107,7 @@ async function reports(
 async function answering({ network }: EpochTrust): Promise<ReadonlySet<string>> {
   const up = await Promise.all(
     network.writers.map(({ name, http }) =>
-      askFields(`${http}/.smalti/status.json`, { patienceMs: patienceMs.status }).then(
+      askFields(`${http}/.smalti/status.json`, { timeoutMs: timeoutMs.status }).then(
         () => [name],
         () => [],
       ),

@@ -194,7 +194,7 @@ async function aboutChange(
 
 async function aboutRegister(name: string, trust: EpochTrust): Promise<Explained> {
   const client = new RegisterClient({
-    ...{ way: new HttpWay(trust), verifier: trust.verifier, patienceMs: 3000 },
+    ...{ way: new HttpWay(trust), verifier: trust.verifier, timeoutMs: 3000 },
   });
   try {
     const { record } = await client.read(name);

@@ -32,7 +32,7 @@ const main = realpathSync(process.argv[1] ?? "");
 const docs = join(dirname(main), "../../docs");
 const sample = existsSync(docs) ? docs : dirname(main);
 const tree = "docs";
-const patienceMs = 20_000;
+const timeoutMs = 20_000;
 
 /** Runs a network on this machine and shows what it withstands. Throws if a step does not work out. */
 class Demo {
@@ -73,7 +73,7 @@ class Demo {
 
   async status(name: string): Promise<HostStatus | undefined> {
     return askJson<HostStatus>(`${this.host(name).http}/.smalti/status.json`, {
-      patienceMs: 2000,
+      timeoutMs: 2000,
     }).catch(() => undefined);
   }
 
@@ -95,12 +95,12 @@ class Demo {
   }
 
   async until(what: string, isTrue: () => Promise<boolean>): Promise<void> {
-    const deadline = Date.now() + patienceMs;
+    const deadline = Date.now() + timeoutMs;
     while (!(await isTrue())) {
       if (Date.now() > deadline)
         throw new CodedError(
           "DEMO_FAILED",
-          `timed out after ${patienceMs / 1000} s, waiting until ${what}`,
+          `timed out after ${timeoutMs / 1000} s, waiting until ${what}`,
         );
       await sleep(50);
     }

@@ -7,7 +7,7 @@ import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/
 import { bytesText, say, sayJson, sayTable } from "../lib/output.ts";
 
 /** Time to wait for the host, milliseconds: a collection of millions of files takes long. */
-const patienceMs = 3_600_000;
+const timeoutMs = 3_600_000;
 
 /** `smalti gc`: makes the running host collect garbage now. */
 export function gcCommand(program: Command): void {
@@ -29,7 +29,7 @@ async function collect(options: CommonOptions & { readonly dryRun?: boolean }): 
     method: "POST",
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ dry: isDry }),
-    patienceMs,
+    timeoutMs,
   });
   if (options.output === "json") return sayJson({ ...report, isDry });
   const { heights, blobs, removed, removedBytes, freedBytes, missing, fetched } = report;

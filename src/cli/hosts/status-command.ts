@@ -81,7 +81,7 @@ async function showHosts(
 const tellEveryMs = 5000;
 
 /** Waits until all hosts are ready. Returns whether they are. */
-async function becomeReady(servers: readonly string[], patienceMs: number): Promise<boolean> {
+async function becomeReady(servers: readonly string[], timeoutMs: number): Promise<boolean> {
   const startMs = performance.now();
   let [newest, told, tellMs]: [number | undefined, string, number] = [
     undefined,
@@ -96,7 +96,7 @@ async function becomeReady(servers: readonly string[], patienceMs: number): Prom
     const enough = newest ?? height;
     if (all.every((status) => status !== undefined && isReady(status) && status.height >= enough))
       return true;
-    if (performance.now() > startMs + patienceMs) return false;
+    if (performance.now() > startMs + timeoutMs) return false;
     const why = whyNotReady(rows, enough);
     if (performance.now() > tellMs && why !== told) {
       note(`waiting for ${why}`);
@@ -174,7 +174,7 @@ interface StatusRow {
 
 async function statusRow(server: string): Promise<StatusRow> {
   try {
-    const json = await askJson<unknown>(`${server}/.smalti/status.json`, { patienceMs: 3000 });
+    const json = await askJson<unknown>(`${server}/.smalti/status.json`, { timeoutMs: 3000 });
     return isStatus(json)
       ? { server, status: json, error: undefined }
       : { server, status: undefined, error: "the answer is not a status" };

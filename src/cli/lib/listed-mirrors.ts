@@ -8,7 +8,7 @@ const mirrorsSchema = v.object({ mirrors: v.array(v.object({ url: v.string() }))
 export async function listedMirrors({ network }: Trust): Promise<readonly string[]> {
   const answers = await Promise.allSettled(
     network.writers.map(({ http }) =>
-      askJson<unknown>(`${http}/.smalti/mirrors.json`, { patienceMs: 3000 }),
+      askJson<unknown>(`${http}/.smalti/mirrors.json`, { timeoutMs: 3000 }),
     ),
   );
   const counts = new Map<string, number>();

@@ -51,7 +51,7 @@ export function withSigners(command: Command): Command {
 }
 
 /** Time to wait until a change is ordered, and between two polls, milliseconds. */
-const patienceMs = 30_000;
+const timeoutMs = 30_000;
 const pauseMs = 300;
 /** A change that is not ordered within this time is submitted to the next server too, milliseconds. */
 const againMs = 3000;
@@ -69,7 +69,7 @@ export async function epochReport(options: CommonOptions, trust: EpochTrust): Pr
 
 /** Requests the epoch report of one server. */
 export async function reportOf(server: string, signal: AbortSignal): Promise<EpochReport> {
-  const options = { patienceMs: 5000, signal };
+  const options = { timeoutMs: 5000, signal };
   const report = readEpochReport(await askJson(`${server}/.smalti/epoch.json`, options));
   if (report !== undefined) return report;
   throw new ServerError(server, 200, "MALFORMED", "the answer is not an epoch report");
@@ -80,7 +80,7 @@ export async function newestTrust(options: CommonOptions): Promise<EpochTrust> {
   const trust = await trustOf(options);
   // One of them may be behind, or lie.
   await mostOf(serversOf(options, trust), (one, signal) =>
-    trust.advance(one, { patienceMs: 3000, signal }),
+    trust.advance(one, { timeoutMs: 3000, signal }),
   );
   return trust;
 }
@@ -187,7 +187,7 @@ async function order(signed: SignedChange, { trust, options }: Submission): Prom
       method: "POST",
       headers,
       body: Buffer.from(wire),
-      patienceMs: 5000,
+      timeoutMs: 5000,
     });
   const first = await askAny(servers, submitTo).catch((error: unknown) => {
     throw refusalIn(error, trust.network.faults.f + 1) ?? error;
@@ -196,7 +196,7 @@ async function order(signed: SignedChange, { trust, options }: Submission): Prom
   const submitAgain = inTurn([...others, first.server], submitTo);
   // One that lags behind knows of no outcome, so all are asked.
   let asked = 0;
-  for (const startedMs = Date.now(); Date.now() < startedMs + patienceMs; await sleep(pauseMs)) {
+  for (const startedMs = Date.now(); Date.now() < startedMs + timeoutMs; await sleep(pauseMs)) {
     const turn = asked++ % servers.length;
     const from = [...servers.slice(turn), ...servers.slice(0, turn)];
     const outcome = await outcomeOf(signed, { trust, options: { ...options, from } });
@@ -212,7 +212,7 @@ async function order(signed: SignedChange, { trust, options }: Submission): Prom
   }
   throw new CodedError(
     "NO_QUORUM",
-    `the change ${id} was not ordered within ${patienceMs / 1000} s, but still may be; check with: smalti member plan`,
+    `the change ${id} was not ordered within ${timeoutMs / 1000} s, but still may be; check with: smalti member plan`,
   );
 }
 
@@ -248,7 +248,7 @@ async function followUp(
 
 /** Waits until the next epoch has begun: commands that follow expect its writers. */
 async function nextEpoch(epoch: number, options: CommonOptions): Promise<void> {
-  for (const startedMs = Date.now(); Date.now() < startedMs + patienceMs; await sleep(pauseMs)) {
+  for (const startedMs = Date.now(); Date.now() < startedMs + timeoutMs; await sleep(pauseMs)) {
     const { network } = await newestTrust(options);
     if (network.epoch > epoch) return note(`epoch ${network.epoch} has begun`);
   }
@@ -279,7 +279,7 @@ async function outcomeOf(
   const { answer } = await askAny(serversOf(options, trust), async (server) => {
     const { state, receipt } = await askJson<{ state?: unknown; receipt?: unknown }>(
       `${server}/.smalti/v1/updates/${id}`,
-      { patienceMs: 5000 },
+      { timeoutMs: 5000 },
     );
     if (state !== "settled") return { state };
     // It may stop before it has shown the epoch of the receipt. Then another one does.

@@ -32,7 +32,7 @@ export async function seeHosts(servers: readonly string[]): Promise<readonly See
 
 async function reportOf(url: string): Promise<NeighbourReport | undefined> {
   const asked = askJson<Partial<NeighbourReport> | null>(`${url}/.smalti/neighbours.json`, {
-    patienceMs: 3000,
+    timeoutMs: 3000,
   });
   const report = await asked.catch(() => null);
   const { writers, follows, neighbours, followers, places } = report ?? {};

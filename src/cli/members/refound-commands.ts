@@ -150,7 +150,7 @@ async function rollCall({
 }: Network): Promise<{ readonly answering: number; readonly signing: readonly string[] }> {
   const answers = await Promise.all(
     writers.map(({ http }) =>
-      askFields(`${http}/.smalti/status.json`, { patienceMs: 3000 }).catch(() => undefined),
+      askFields(`${http}/.smalti/status.json`, { timeoutMs: 3000 }).catch(() => undefined),
     ),
   );
   const signs = (i: number): boolean =>
@@ -238,7 +238,7 @@ async function newestBase(trust: EpochTrust, options: RefoundOptions): Promise<S
   const { network, verifier } = trust;
   const shown = await Promise.allSettled(
     everybody(options, trust).map((server) =>
-      askBytes(`${server}/.smalti/v1/refounding`, 2 * limits.noteBytesMax, { patienceMs: 5000 }),
+      askBytes(`${server}/.smalti/v1/refounding`, 2 * limits.noteBytesMax, { timeoutMs: 5000 }),
     ),
   );
   let best: ({ readonly size: number } & ShownBase) | undefined;
@@ -338,7 +338,7 @@ async function announce(
   const body = Buffer.from(wire);
   const told = servers.map(async (server) => {
     const url = `${server}/.smalti/v1/refounding`;
-    const says = await askJson(url, { method: "POST", headers, body, patienceMs: 5000 }).then(
+    const says = await askJson(url, { method: "POST", headers, body, timeoutMs: 5000 }).then(
       () => "accepts it",
       (error: unknown) =>
         error instanceof ServerError ? `refuses: ${error.message}` : "no answer",

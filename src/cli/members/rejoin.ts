@@ -81,10 +81,10 @@ async function admitAt(
 ): Promise<void> {
   const headers = { "content-type": "application/octet-stream" };
   const url = `${writer}/.smalti/v1/origins`;
-  const patienceMs = 5000;
-  await askJson(url, { method: "POST", headers, body: wire, patienceMs });
+  const timeoutMs = 5000;
+  await askJson(url, { method: "POST", headers, body: wire, timeoutMs });
   for (const startedMs = Date.now(); Date.now() < startedMs + admitMs; await sleep(pauseMs)) {
-    const { admitted } = await askJson<{ admitted: unknown }>(`${url}/${group}`, { patienceMs });
+    const { admitted } = await askJson<{ admitted: unknown }>(`${url}/${group}`, { timeoutMs });
     if (admitted === true) return;
   }
   throw new CodedError(

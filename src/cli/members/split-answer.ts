@@ -25,7 +25,7 @@ export type SplitsAnswer = v.InferOutput<typeof schema>;
 /** Asks a server for what it knows of splits. Nothing in the answer is verified. Throws ServerError. */
 export async function askSplits(
   server: string,
-  options: { readonly patienceMs?: number } = {},
+  options: { readonly timeoutMs?: number } = {},
 ): Promise<SplitsAnswer> {
   const read = v.safeParse(
     schema,

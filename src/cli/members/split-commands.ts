@@ -149,7 +149,7 @@ async function splitsOf(options: CommonOptions): Promise<{
 }> {
   const trust = await newestTrust(options);
   const answers = await Promise.allSettled(
-    serversOf(options, trust).map((server) => askSplits(server, { patienceMs: 3000 })),
+    serversOf(options, trust).map((server) => askSplits(server, { timeoutMs: 3000 })),
   );
   const reports = answers.flatMap((answer) => (answer.status === "fulfilled" ? answer.value : []));
   const plans = new Map<string, SplitsAnswer["plans"][0]>();

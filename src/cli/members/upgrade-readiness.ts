@@ -34,7 +34,7 @@ export interface WriterReadiness {
   readonly problem: string | undefined;
 }
 
-const request = { patienceMs: 3000, deadlineMs: 5000 };
+const request = { timeoutMs: 3000, deadlineMs: 5000 };
 const shortText = v.pipe(v.string(), v.maxLength(128));
 const nodeKey = v.custom<PublicKey>(isPublicKey);
 const statusSchema = v.object({

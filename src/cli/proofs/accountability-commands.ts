@@ -133,7 +133,7 @@ async function firstAnswer<T>(
 
 function reportOf(options: CommonOptions): Promise<OpinionsReport> {
   return firstAnswer(options, (server) =>
-    askJson<OpinionsReport>(`${server}/.smalti/opinions.json`, { patienceMs: 5000 }),
+    askJson<OpinionsReport>(`${server}/.smalti/opinions.json`, { timeoutMs: 5000 }),
   );
 }
 
@@ -277,7 +277,7 @@ function evidenceOf(
 ): Promise<{ readonly evidence: readonly EvidenceRow[] }> {
   return firstAnswer(options, (server) =>
     askJson<{ evidence: readonly EvidenceRow[] }>(`${server}/.smalti/evidence`, {
-      patienceMs: 5000,
+      timeoutMs: 5000,
     }),
   );
 }

@@ -104,7 +104,7 @@ const formOption = (what: string): Option =>
   new Option("--as <form>", what).choices([...signatureForms]);
 
 /** Time to wait until the writers have made a key, until it says for whom, and between two looks, milliseconds. */
-const [patienceMs, silentMs, pauseMs] = [720_000, 5000, 300];
+const [timeoutMs, silentMs, pauseMs] = [720_000, 5000, 300];
 
 /** Refuses names that no new key can have. `create --allow-absent` also applies to a key that is not finished yet. */
 async function checkNewName(request: KeyRequest, options: CommonOptions): Promise<void> {
@@ -169,7 +169,7 @@ async function made(request: KeyRequest, options: DeciderOptions): Promise<Publi
   const trust = await newestTrust(options);
   const startedMs = performance.now();
   let missing: readonly string[] = [];
-  for (let ms = 0; ms < patienceMs; ms = performance.now() - startedMs) {
+  for (let ms = 0; ms < timeoutMs; ms = performance.now() - startedMs) {
     const found = (await keysOf(options, trust)).find((one) => one.name === name);
     if (found === undefined) {
       if (ms > silentMs && missing.length === 0)

@@ -79,7 +79,7 @@ async function placeOf(
   const query = `sha256=${digest}&name=${encodeURIComponent(name)}`;
   const stop = new AbortController();
   setMaxListeners(0, stop.signal);
-  const how = { patienceMs: indexingMs, deadlineMs: indexingMs, signal: stop.signal };
+  const how = { timeoutMs: indexingMs, deadlineMs: indexingMs, signal: stop.signal };
   const waiting = new Map(
     client.servers.map((server) => {
       const asked = askFields(`${server}/.smalti/v1/places?${query}`, how);

@@ -328,10 +328,10 @@ function witnessOptions({
   patienceS = 30,
 }: Witnessing): Pick<
   Parameters<typeof publishChanges>[0],
-  "source" | "onWitnessed" | "witnessPatienceMs"
+  "source" | "onWitnessed" | "witnessTimeoutMs"
 > {
   if (source === undefined) return {};
-  return { source, onWitnessed: witnessNotes(), witnessPatienceMs: patienceS * 1000 };
+  return { source, onWitnessed: witnessNotes(), witnessTimeoutMs: patienceS * 1000 };
 }
 
 /** Opens the cache of earlier scans of the directory. `undefined` with `--checksum`, or without such a directory. */

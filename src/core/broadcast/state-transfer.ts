@@ -3,14 +3,14 @@ import { type Author, assert, defined, limits, type Prng } from "../base/index.t
 /** How soon an algorithm wants missing batches. */
 interface Pace {
   /** Time after which even a small lag leads to a request, milliseconds. */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   /** Time that a peer has to answer before another one is asked, milliseconds. */
   readonly answerMs: number;
   /** Whether an honest peer may claim batches that it cannot send yet. Then no request counts as useless. */
   readonly isForgiving: boolean;
 }
 
-const usualPace: Pace = { patienceMs: 500, answerMs: 3000, isForgiving: false };
+const usualPace: Pace = { timeoutMs: 500, answerMs: 3000, isForgiving: false };
 /** Lag, in batches, up to which live messages are expected to close the gap. */
 const patientBatches = 30;
 assert(patientBatches < limits.commitLagMax, "a host requests batches before it drops messages");
@@ -136,7 +136,7 @@ export class StateTransfer {
     this.#laggingSinceMs ??= nowMs;
     if (this.#asked !== undefined) return undefined;
     const isFar = endorsedIndex > lastIndex + patientBatches || this.isFarBehind(lastIndex);
-    const isUrgent = isFar || nowMs >= this.#laggingSinceMs + this.#pace.patienceMs;
+    const isUrgent = isFar || nowMs >= this.#laggingSinceMs + this.#pace.timeoutMs;
     // If only some peers claim to be ahead, nobody else can have more.
     const able = endorsedIndex > lastIndex ? [...reachable] : claiming;
     const peer = this.#choose(able.filter((one) => reachable.has(one)));
@@ -160,7 +160,7 @@ export class StateTransfer {
     // Never in the past: with nobody to ask, the loop would spin.
     return Math.max(
       nowMs + leastWaitMs,
-      this.#asked?.untilMs ?? this.#laggingSinceMs + this.#pace.patienceMs,
+      this.#asked?.untilMs ?? this.#laggingSinceMs + this.#pace.timeoutMs,
     );
   }
 }

@@ -157,7 +157,7 @@ export class Execution {
     yield* this.#executeMessages();
     // An update may have changed the time of its embargo to an earlier one.
     yield* this.#task("embargo-ends", () => this.#embargoes.end());
-    yield* this.#task("threshold-keys", () => this.#joint.goOn());
+    yield* this.#task("threshold-keys", () => this.#joint.advance());
     yield* this.#task("releases", () => this.#publishReleased());
     yield* this.#task("unsigned-updates", () => this.#publishUnsigned());
     yield* this.#task("releases", () => this.#releaseNext());

@@ -91,7 +91,7 @@ export class PbftParticipant implements Consensus {
       retryMs: { first: againMs, longest: againMs },
     });
     // A peer votes to commit before it has accepted the batch, so an honest one may have nothing to send yet.
-    const pace = { patienceMs: graceMs, answerMs: againMs, isForgiving: true };
+    const pace = { timeoutMs: graceMs, answerMs: againMs, isForgiving: true };
     this.#stateTransfer = new StateTransfer(random, pace);
     const { author: self, sign, verifier, records, guard } = parts;
     const of = { config, self, sign, verifier, records, guard };
@@ -169,7 +169,7 @@ export class PbftParticipant implements Consensus {
 
   #advance(nowMs: number): void {
     // Messages take time to arrive. The slack grows with failed views, in case it was what made them fail.
-    const slackMs = 2 * this.#timer.patienceMs;
+    const slackMs = 2 * this.#timer.timeoutMs;
     const time = this.#time.read(nowMs);
     this.#agreement.advance({ nowMs: this.#clock.latestMs, time, slackMs });
   }

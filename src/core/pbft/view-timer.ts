@@ -54,7 +54,7 @@ export class ViewTimer {
   }
 
   /** How long a view may take to order a waiting request, milliseconds. */
-  get patienceMs(): number {
+  get timeoutMs(): number {
     return patience * this.#pacing.leaderTimeoutMs * 2 ** Math.min(this.#failed, doublingsMax);
   }
 
@@ -78,7 +78,7 @@ export class ViewTimer {
     const startMs = this.#startMs(agreement, paceMs);
     if (startMs === undefined) return { view: undefined, wakeAtMs: undefined, isHalfOver: false };
     const isGone = !reachable.has(primary) || this.avoided.has(primary);
-    const forMs = isGone && isActive ? this.#pacing.leaderTimeoutMs : this.patienceMs;
+    const forMs = isGone && isActive ? this.#pacing.leaderTimeoutMs : this.timeoutMs;
     const endMs = startMs + forMs;
     if (paceMs >= endMs) {
       this.#failed++;

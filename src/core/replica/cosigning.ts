@@ -52,7 +52,7 @@ interface Collected {
 }
 
 /** How long a new checkpoint waits for a cosignature that makes its lease recent, milliseconds. */
-const patienceMs = 1000;
+const timeoutMs = 1000;
 
 /**
  * Collects cosignatures on the checkpoints that this host computed itself, and adds its own. It cosigns a size only if
@@ -132,7 +132,7 @@ export class Cosigning {
   onDue(due: DueRecord, nowMs: number): readonly CosignEffect[] {
     if (due.size <= this.#certifiedSize) return [];
     const effects: CosignEffect[] = [];
-    const patientUntilMs = nowMs + patienceMs;
+    const patientUntilMs = nowMs + timeoutMs;
     const collected: Collected = { due, cosignatures: new Map(), first: new Map(), patientUntilMs };
     this.#open.set(due.size, collected);
     this.#evictOpen();
@@ -178,7 +178,7 @@ export class Cosigning {
     const held = this.#held;
     // The clock may have been set back meanwhile.
     const leftMs = (held?.patientUntilMs ?? nowMs) - nowMs;
-    if (held !== undefined && (leftMs <= 0 || leftMs > patienceMs)) {
+    if (held !== undefined && (leftMs <= 0 || leftMs > timeoutMs)) {
       held.patientUntilMs = undefined;
       return this.#certify(held);
     }

@@ -10,9 +10,9 @@ export interface S3Keys {
 }
 
 /** Time-out of one request without its content, milliseconds. */
-const patienceMs = 60_000;
+const timeoutMs = 60_000;
 /** Time within which the answer to a read must begin, milliseconds. A client of the host is waiting. */
-const readPatienceMs = 15_000;
+const readTimeoutMs = 15_000;
 /** Time that a service has to join the parts of a file, milliseconds. It may take minutes (Amazon S3). */
 const completionMs = 20 * 60_000;
 /** Slowest rate at which content may travel, bytes per millisecond. Several parts share a line. */
@@ -47,14 +47,14 @@ export class S3Requests {
     let url = String(input);
     const travelMs = Math.ceil((content.length + askedBytes(headers)) / leastBytesPerMs);
     const running = this.#controller(
-      isCompletion(method, url) ? completionMs : patienceMs + travelMs,
+      isCompletion(method, url) ? completionMs : timeoutMs + travelMs,
     );
     for (let redirects = 0; ; redirects++) {
       const signed = await this.#signed({ method, url, headers });
       // Proxies that would compress leave the length out. They also change this header, so it is not signed.
       if (method === "HEAD") signed.headers.set("accept-encoding", "identity");
       const how = { ...init, method, headers: signed.headers, signal: running.signal, body };
-      const silent = headers.has("range") ? abortAfter(running, readPatienceMs) : undefined;
+      const silent = headers.has("range") ? abortAfter(running, readTimeoutMs) : undefined;
       const answer = await fetch(signed.url, { ...how, redirect: "manual" }).finally(() =>
         clearTimeout(silent),
       );

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 /** An upload that brought no bytes for so long makes way for the next try, milliseconds. */
 const idleMs = 2000;
 /** Longest wait for an upload that makes progress, milliseconds. */
-const patienceMs = 10_000;
+const timeoutMs = 10_000;
 const pauseMs = 100;
 
 interface Running {
@@ -30,7 +30,7 @@ export class Uploads {
     path: string,
     content: AsyncIterable<Uint8Array>,
   ): Promise<AsyncIterable<Uint8Array> | undefined> {
-    for (const endMs = performance.now() + patienceMs; this.#running.has(path); ) {
+    for (const endMs = performance.now() + timeoutMs; this.#running.has(path); ) {
       const other = this.#running.get(path);
       if (other !== undefined && performance.now() > other.atMs + idleMs) other.stop();
       if (performance.now() > endMs) return undefined;

@@ -1,5 +1,5 @@
 /** Longest wait for an answer, milliseconds. */
-const patienceMs = 5000;
+const timeoutMs = 5000;
 /** Longest answer that is read, and longest text, bytes. */
 const [bytesMax, textMax] = [8 * 1024 * 1024, 2 * 1024 * 1024];
 
@@ -17,7 +17,7 @@ export class Refusal extends Error {
 /** Asks a host. Its address may come from somebody else, so nothing about the user goes there. */
 export async function ask(
   url: string,
-  waitMs: number = patienceMs,
+  waitMs: number = timeoutMs,
   most: number = bytesMax,
 ): Promise<Uint8Array> {
   const answer = await fetch(url, {

@@ -154,8 +154,8 @@ test("a stream of messages that falls silent continues on a new connection", {
 test("a pool of forgotten HTTP connections costs one timeout", async (t) => {
   const server = await serveFor(t, (_, response) => response.end("ok"));
   const proxy = await ForgetfulProxy.before(t, Number(new URL(server).port));
-  const get = (patienceMs: number): Promise<Buffer> =>
-    askBytes(`http://127.0.0.1:${proxy.port}/`, 100, { patienceMs, deadlineMs: 20_000 });
+  const get = (timeoutMs: number): Promise<Buffer> =>
+    askBytes(`http://127.0.0.1:${proxy.port}/`, 100, { timeoutMs, deadlineMs: 20_000 });
   await Promise.all([1, 2, 3, 4].map(() => get(10_000)));
   proxy.forget();
   await assert.rejects(get(50), { code: "SILENT" });

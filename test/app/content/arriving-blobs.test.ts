@@ -32,7 +32,7 @@ describe("a large blob fetched in parts", () => {
   let sent = 0;
   let server: Server;
   let source: string;
-  const by = { base: undefined, patienceMs: 60_000 };
+  const by = { base: undefined, timeoutMs: 60_000 };
 
   before(async () => {
     server = createServer(({ url = "" }, response) => {

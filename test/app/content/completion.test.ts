@@ -29,7 +29,7 @@ test("a host that joined by snapshot pauses while no source has a file", async (
       return ended;
     },
   } as never);
-  completion.goOn();
+  completion.advance();
   for (let i = 0; i < 50; i++) {
     await new Promise((done) => setImmediate(done));
     news.notify();

@@ -157,7 +157,7 @@ describe("fetching an update from several sources", () => {
         ...{ pieces, missing, isOver: () => brought >= parts, fetch: async () => true },
         fetchPart: async (source, part) => {
           if (brought >= parts) return false;
-          const by = { base: undefined, patienceMs: 60_000 };
+          const by = { base: undefined, timeoutMs: 60_000 };
           if ((await arriving.bring(source, part, by)) > 0) brought++;
           return true;
         },

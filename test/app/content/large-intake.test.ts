@@ -95,7 +95,7 @@ describe("a new version of a stored blob", () => {
     };
     const [log, { signal }] = [{ debug: () => undefined } as never, new AbortController()];
     const fetcher = new LargeContent({ blobs, log, signal, onBytes });
-    await fetcher.fetch(source, { ...blob, base: whole.digest }, { patienceMs: 20_000 });
+    await fetcher.fetch(source, { ...blob, base: whole.digest }, { timeoutMs: 20_000 });
     assert.ok(next.equals(await blobs.read(blob.digest)));
     return { bytes, hasCompared: lend.mock.callCount() > 0, tells: blobs.spliceOf(blob.digest) };
   }
@@ -165,7 +165,7 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
     (await Promise.all(Array.from({ length: 40 }, isSent))).every(Boolean);
   for (let start = 0; start < whole.size; start += 2 * MiB) {
     const part = { blob, start, end: Math.min(whole.size, start + 2 * MiB) };
-    await arriving.bring(source, part, { base: undefined, patienceMs: 20_000 });
+    await arriving.bring(source, part, { base: undefined, timeoutMs: 20_000 });
   }
   assert.ok((await areSent()) && (await areSent()), "while it arrives");
   const [meanwhile, isStored] = await Promise.all([areSent(), arriving.finish(blob)]);
@@ -187,7 +187,7 @@ test("a false list of chunks is not cached, nor passed on once the true blob is 
   await arriving.bring(
     source,
     { blob, start: 0, end: MiB },
-    { base: undefined, patienceMs: 20_000 },
+    { base: undefined, timeoutMs: 20_000 },
   );
   const server = configureServer();
   const neighbours = { chunksOf: arriving.listOf.bind(arriving) };

@@ -50,7 +50,7 @@ describe("a blob of the largest size", () => {
     const log = { debug: silent, info: silent, warn: silent, error: silent };
     const { signal } = new AbortController();
     const content = new LargeContent({ blobs, log, onBytes: silent, signal });
-    await content.fetch(await open(), { ...blob, base: undefined }, { patienceMs: 1000 });
+    await content.fetch(await open(), { ...blob, base: undefined }, { timeoutMs: 1000 });
     assert.equal(text, "abc");
   });
 });

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ask, askBytes, drop, lent, ServerError } from "../../../src/app/shared/http/index.ts";
 
-const patienceMs = 500;
+const timeoutMs = 500;
 
 async function collected(body: AsyncIterable<Uint8Array>): Promise<string> {
   const pieces: Uint8Array[] = [];
@@ -40,12 +40,12 @@ describe("one HTTP exchange", () => {
       const dripping = setInterval(() => response.write("x"), 20);
       response.once("close", () => clearInterval(dripping));
     };
-    return assert.rejects(ask(url(), { patienceMs }), { name: "ServerError", status: 500 });
+    return assert.rejects(ask(url(), { timeoutMs }), { name: "ServerError", status: 500 });
   });
 
   test("an error whose text stalls is an error with its status", () => {
     answer = (_, response) => response.writeHead(500).flushHeaders();
-    return assert.rejects(ask(url(), { patienceMs }), { name: "ServerError", status: 500 });
+    return assert.rejects(ask(url(), { timeoutMs }), { name: "ServerError", status: 500 });
   });
 
   test("a stream may send each piece from the same memory, and a lent piece is freed", async () => {
@@ -91,7 +91,7 @@ describe("one HTTP exchange", () => {
     const left = [...bodies.keys()];
     answer = (_, response) =>
       response.setHeader("which", left[0] ?? 0).end(bodies[left.shift() ?? 0]);
-    const answers = await Promise.all(bodies.map(() => ask(url(), { patienceMs: 0 })));
+    const answers = await Promise.all(bodies.map(() => ask(url(), { timeoutMs: 0 })));
     for (const { headers, body } of answers.reverse()) {
       assert.ok(body.readableLength <= 2 * 2 ** 20, "what nobody reads stays with the server");
       const whole = Buffer.concat(await body.toArray());
@@ -213,7 +213,7 @@ describe("one HTTP exchange", () => {
     ];
     for (const [i, silence] of silences.entries()) {
       answer = silence;
-      const asked = ask(url(), { patienceMs }).then(({ body }) => collected(body));
+      const asked = ask(url(), { timeoutMs }).then(({ body }) => collected(body));
       await assert.rejects(asked, /within 500 ms|aborted/, `silence ${i}`);
     }
   });
@@ -223,10 +223,10 @@ describe("one HTTP exchange", () => {
       socket.write("HTTP/1.1 200 OK\r\nx: ");
       while (!socket.destroyed) {
         socket.write("x");
-        await sleep(patienceMs / 5);
+        await sleep(timeoutMs / 5);
       }
     };
-    await assert.rejects(ask(url(), { patienceMs }), /no answer within 500 ms/);
+    await assert.rejects(ask(url(), { timeoutMs }), /no answer within 500 ms/);
   });
 
   test("a time-out of zero means no time-out", async () => {
@@ -236,17 +236,17 @@ describe("one HTTP exchange", () => {
       await sleep(100);
       response.end("r");
     };
-    const { body } = await ask(url(), { patienceMs: 0 });
+    const { body } = await ask(url(), { timeoutMs: 0 });
     assert.equal(await collected(body), "later");
   });
 
   test("a slow reader does not cause a time-out", async () => {
     const whole = Buffer.alloc(4 * 1024 * 1024, "x");
     answer = (_, response) => response.end(whole);
-    const { body } = await ask(url(), { patienceMs });
+    const { body } = await ask(url(), { timeoutMs });
     let length = 0;
     for await (const piece of body) {
-      if (length === 0) await sleep(3 * patienceMs);
+      if (length === 0) await sleep(3 * timeoutMs);
       length += (piece as Buffer).length;
     }
     assert.equal(length, whole.length);
@@ -302,8 +302,8 @@ describe("one HTTP exchange", () => {
       response.writeHead(200, { "content-length": String(8 * 1024 * 1024) });
       response.write(Buffer.alloc(4 * 1024 * 1024));
     };
-    const { body } = await ask(url(), { patienceMs });
-    await sleep(3 * patienceMs);
+    const { body } = await ask(url(), { timeoutMs });
+    await sleep(3 * timeoutMs);
     await assert.rejects(collected(body), /no byte within 500 ms/);
   });
 

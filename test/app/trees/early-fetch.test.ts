@@ -53,7 +53,7 @@ test("an early fetch from a cheater neither delays nor spoils the one from an ho
   assert.equal(await blobs.partialSize(blob.digest, `shortsize${blob.size}`), 0);
   content.early(hanging.url, { ...blob, by: "hanging" }, 60_000).catch(() => undefined);
   await once(hanging.server, "request");
-  await content.fetch(honest.url, blob, { patienceMs: 60_000 });
+  await content.fetch(honest.url, blob, { timeoutMs: 60_000 });
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -66,7 +66,7 @@ test("the same source is not asked twice", async (t) => {
   const { blobs, content } = host();
   await Promise.all([
     content.early(url, { ...blob, by: "p" }, 5000),
-    content.fetch(url, blob, { patienceMs: 5000 }),
+    content.fetch(url, blob, { timeoutMs: 5000 }),
   ]);
   assert.deepEqual([blobs.has(blob.digest), asked], [true, 1]);
 });
@@ -80,7 +80,7 @@ test("nobody waits for an early fetch of another size", { timeout: 20_000 }, asy
   const { blobs, content } = host();
   content.early(url, { ...blob, size: 2 ** 40, by: "p" }, 60_000).catch(() => undefined);
   await once(server, "request");
-  await content.fetch(url, blob, { patienceMs: 60_000 });
+  await content.fetch(url, blob, { timeoutMs: 60_000 });
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -92,7 +92,7 @@ test("an early fetch that fails says nothing about the source", async (t) => {
   });
   const { blobs, content } = host();
   const early = assert.rejects(content.early(url, { ...blob, by: "p" }, 5000));
-  await Promise.all([early, content.fetch(url, blob, { patienceMs: 5000 })]);
+  await Promise.all([early, content.fetch(url, blob, { timeoutMs: 5000 })]);
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -104,7 +104,7 @@ test("a source that was too slow for an early fetch gets no second turn", async 
   );
   const both = [
     content.early(url, { ...blob, by: "p" }, 5000),
-    content.fetch(url, blob, { patienceMs: 5000 }),
+    content.fetch(url, blob, { timeoutMs: 5000 }),
   ];
   await Promise.all(both.map((one) => assert.rejects(one, { code: "TOO_SLOW" })));
   assert.equal(put.mock.callCount(), 1);
@@ -114,7 +114,7 @@ test("a source cannot skip bytes by a range that nobody asked for", async (t) =>
   const { url } = await sourceOf(t, (_, response) => void response.writeHead(206).end(bytes));
   const { blobs, content } = host();
   await blobs.putPart({ digest: blob.digest, offset: 0 }, [Buffer.alloc(blob.size + 1)]);
-  await content.fetch(url, blob, { patienceMs: 5000 });
+  await content.fetch(url, blob, { timeoutMs: 5000 });
   assert.ok(blobs.has(blob.digest));
 });
 

@@ -120,7 +120,7 @@ describe("the outcome of an update", () => {
 
   const witnessed = async (said: readonly unknown[]): Promise<void> => {
     const writers = await Promise.all(said.map((one) => serve(() => one)));
-    await untilWitnessed({ writers, id, observers: 3, believed: 2, patienceMs: 0 });
+    await untilWitnessed({ writers, id, observers: 3, believed: 2, timeoutMs: 0 });
   };
   const unknown = { state: "unknown" };
 

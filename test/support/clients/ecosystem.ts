@@ -56,5 +56,5 @@ export function told(bytes: Uint8Array | undefined, name: string, length?: numbe
 export const readIf = (path: string): Promise<Buffer | undefined> =>
   readFile(path).catch(() => undefined);
 /** Milliseconds that a tool may wait for a mirror that does not finish its response. */
-const patienceMs = 12_000;
-export const quick = { timeoutMs: patienceMs };
+const timeoutMs = 12_000;
+export const quick = { timeoutMs };

@@ -236,7 +236,7 @@ export class FuzzedHost {
   }
 
   /** The honest peers make a round. The writer must take part. */
-  goOn(): void {
+  advance(): void {
     const driven = this.#driven;
     this.#remember();
     const segment = segmentOf(0, [Buffer.from(`round ${this.#round}`)]);
@@ -301,7 +301,7 @@ export function fuzz(options: {
       if (!reached.has(outcome) && corpus.length < 2000 && frame.length < 100_000)
         corpus.push(frame);
       reached.add(outcome);
-      if (frames % episode.perRound === 0) host.goOn();
+      if (frames % episode.perRound === 0) host.advance();
     } catch (error) {
       const why = error instanceof Error ? (error.stack ?? error.message) : String(error);
       return { frames, corpus, found: { frame, why } };

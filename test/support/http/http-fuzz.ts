@@ -15,7 +15,7 @@ interface Known {
 }
 
 /** Time limit for a response, milliseconds. It exceeds the longest wait that a request can ask for. */
-const patienceMs = 15_000;
+const timeoutMs = 15_000;
 /** Errors that a host may report with status 503. Other 5xx responses are bugs. */
 const allowed = /"code":"(BUSY|BLOB_MISSING|NOT_SIGNING|STOPPED)"/;
 
@@ -46,7 +46,7 @@ export class HttpFuzzer {
       const { status, body: said } = await fetchRaw(base, path, {
         method,
         headers,
-        waitMs: patienceMs,
+        waitMs: timeoutMs,
         ...content,
       });
       if (status < 500 || (status === 503 && allowed.test(said.toString()))) return undefined;

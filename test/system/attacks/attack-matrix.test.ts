@@ -44,10 +44,10 @@ type Resource = keyof typeof resources;
 const mib = 1024 * 1024;
 /** More than any valid answer has. */
 const endlessBytes = 512 * mib;
-const patienceMs = 1500;
+const timeoutMs = 1500;
 /** Writers renew the lease every second here. Clients refuse a state whose lease is older than this. */
 const maxAgeS = 12;
-/** Time limit of a case: a client waits for a few time-outs of `patienceMs` in a row at most. */
+/** Time limit of a case: a client waits for a few time-outs of `timeoutMs` in a row at most. */
 const caseMs = 60_000;
 
 type Head = Record<string, unknown>;
@@ -155,7 +155,7 @@ describe("every attack on every resource that a client requests", { concurrency:
       trust,
       servers,
       marks,
-      patienceMs,
+      timeoutMs,
       ...(isNewcomer ? { maxAgeS } : {}),
     });
     try {

@@ -21,12 +21,12 @@ const signedMessageBytesMax = limits.messageBytesMax - 256;
 /** Calls that may wait for earlier ones. */
 const callsMax = 1024;
 /** Milliseconds after which a silent writer is given up, and after which the whole append fails. */
-const writerPatienceMs = 10_000;
-const allPatienceMs = 120_000;
+const writerTimeoutMs = 10_000;
+const allTimeoutMs = 120_000;
 /** Milliseconds after which another writer gets the next batch. */
 const lateMs = 500;
 /** Milliseconds that other hosts have to order what one writer acknowledged, and between two questions to them. */
-const confirmPatienceMs = 1000;
+const confirmTimeoutMs = 1000;
 const confirmPauseMs = 50;
 
 /** Position of a batch in the total order: the index of its first message, and their number. */
@@ -199,7 +199,7 @@ export class Appender {
   async #throughAny(batch: Numbered): Promise<Place | "used"> {
     const writers = await this.#writers();
     const refusing = new Set<string>();
-    const endMs = performance.now() + allPatienceMs;
+    const endMs = performance.now() + allTimeoutMs;
     for (let tries = 1; ; tries++) {
       const writer = writers[this.#next % writers.length] ?? "";
       const tried = await this.#try(batch, writer, writers);
@@ -237,7 +237,7 @@ async function appendOnce(
 ): Promise<Place | "used"> {
   const url = `${writer}/.smalti/v1/log/once`;
   const headers = { "content-type": "application/octet-stream" };
-  const sent = { method: "POST", body: batch.wire, headers, patienceMs: writerPatienceMs } as const;
+  const sent = { method: "POST", body: batch.wire, headers, timeoutMs: writerTimeoutMs } as const;
   const said = await askFields(url, sent);
   const votes = new Votes(batch, liarsAmong(writers) + 1);
   if (!(await votes.count(writer, said)))
@@ -290,7 +290,7 @@ async function holdsMessages(
 ): Promise<boolean | undefined> {
   if (count !== lengths.length / 4) return false;
   const stop = new AbortController();
-  const timer = setTimeout(() => stop.abort(), writerPatienceMs);
+  const timer = setTimeout(() => stop.abort(), writerTimeoutMs);
   const found: Uint8Array[] = [];
   try {
     for await (const { bytes } of tailMessages(host, index, stop.signal))
@@ -316,7 +316,7 @@ async function confirmed(
 ): Promise<Votes["agreed"]> {
   const stop = stopWith(undefined);
   const { signal } = stop;
-  const timer = setTimeout(() => stop.abort(), confirmPatienceMs);
+  const timer = setTimeout(() => stop.abort(), confirmTimeoutMs);
   const ask = async (host: string): Promise<void> => {
     while (!signal.aborted) {
       const said = await askFields(`${host}${path}`, { signal }).catch(() => undefined);

@@ -58,7 +58,7 @@ export class BatchSource {
    */
   #turn = 0;
   /** Milliseconds of silence after which one more server is asked. */
-  #patienceMs = hedgeMs;
+  #timeoutMs = hedgeMs;
 
   constructor(pool: ServerPool, trust: EpochTrust) {
     this.#pool = pool;
@@ -79,7 +79,7 @@ export class BatchSource {
     const first = this.#turn % order.length;
     const question = new Question([...order.slice(first), ...order.slice(0, first)], isWaiting);
     const lines = Array.from({ length: askedAtOnce }, async (_, nth) => {
-      await sleep(nth * this.#patienceMs, undefined, { signal: stop.signal });
+      await sleep(nth * this.#timeoutMs, undefined, { signal: stop.signal });
       return this.#askInTurn(place, question, stop.signal);
     });
     try {
@@ -152,11 +152,11 @@ export class BatchSource {
     const stage = `group=${group}&epoch=${epoch}&known=${newest.group === group ? newest.epoch : epoch}`;
     // No checkpoint is news to a reader that names such a size.
     const after = `after=${last.index}&size=999999999999999&${stage}&wait=${wait}`;
-    const patienceMs = (wait + graceS) * 1000;
+    const timeoutMs = (wait + graceS) * 1000;
     try {
       const url = `${server}/.smalti/v1/commits?${after}`;
       const askedMs = performance.now();
-      const answer = await askBytes(url, limits.frameBytesMax, { signal, patienceMs });
+      const answer = await askBytes(url, limits.frameBytesMax, { signal, timeoutMs });
       this.#learn(answer.length, performance.now() - askedMs);
       return await this.#verified(server, answer, { network, last });
     } catch (error) {
@@ -173,7 +173,7 @@ export class BatchSource {
     const isLong = bytes >= long.bytes;
     if (!isLong && tookMs > shortMs) this.#turn++;
     // Several servers that prepare the same long answer would only slow one another down.
-    this.#patienceMs = Math.min(long.hedgeMsMax, Math.max(hedgeMs, isLong ? 2 * tookMs : 0));
+    this.#timeoutMs = Math.min(long.hedgeMsMax, Math.max(hedgeMs, isLong ? 2 * tookMs : 0));
   }
 
   /** Verifies an answer. A server whose answer is wrong is reported as a liar. */

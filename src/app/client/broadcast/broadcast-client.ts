@@ -64,7 +64,7 @@ export async function appendMessages(
   const headers = { "content-type": "application/octet-stream" };
   const { index, count } = await askFields(url, {
     ...{ method: "POST", body, headers },
-    patienceMs: 60_000,
+    timeoutMs: 60_000,
   });
   if (isNatural(index) && isNatural(count)) return { index, count };
   throw new ServerError(url, 200, "UNEXPECTED_ANSWER", "the answer names no place in the order");
@@ -84,7 +84,7 @@ const tailShape: Shape<TailFrame> = (value, what) => {
 };
 
 /** Hosts send a frame every 15 s, so a stream that is silent for this long has lost its connection. Milliseconds. */
-const tailTimeoutMs = 40_000;
+const tailDeadlineMs = 40_000;
 
 /** Yields batches of messages from an index on, until `signal` aborts. The order is the host's word. Throws SILENT. */
 async function* tailBatches(
@@ -93,7 +93,7 @@ async function* tailBatches(
   signal?: AbortSignal,
 ): AsyncGenerator<TailFrame> {
   const { body } = await ask(`${host}/.smalti/v1/log?from=${from}`, {
-    patienceMs: tailTimeoutMs,
+    timeoutMs: tailDeadlineMs,
     ...(signal === undefined ? {} : { signal }),
   });
   for await (const bytes of readFrames(body, limits.frameBytesMax)) {
@@ -132,7 +132,7 @@ function* messagesIn({ segments }: TailFrame): Generator<Uint8Array> {
 }
 
 /** Milliseconds after which a server that does not answer a small request is replaced. */
-const tailPatienceMs = 5000;
+const tailTimeoutMs = 5000;
 
 /**
  * Yields the {@link tailMessages} of any server that answers. When that server closes, hangs or refuses, another one
@@ -174,7 +174,7 @@ async function* tailWhileThere(
   const stop = stopWith(signal);
   const watch = setInterval(() => {
     void isThere(server).catch(() => stop.abort());
-  }, tailPatienceMs);
+  }, tailTimeoutMs);
   try {
     yield* tailMessages(server, from, stop.signal);
   } catch (error) {
@@ -187,7 +187,7 @@ async function* tailWhileThere(
 }
 
 function isThere(server: string, signal?: AbortSignal): Promise<Uint8Array> {
-  const patienceMs = tailPatienceMs;
-  const options = signal === undefined ? { patienceMs } : { patienceMs, signal };
+  const timeoutMs = tailTimeoutMs;
+  const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
   return askBytes(`${server}/.smalti/v1/policy`, limits.requestBytesMax, options);
 }

@@ -7,7 +7,7 @@ import { isHeard, Listener, spaceOf } from "../../../core/replica/index.ts";
 import { askBytes } from "../../shared/http/index.ts";
 import { type EpochTrust, mostOf, type ServerPool, wrong } from "../trees/index.ts";
 
-const offerPatienceMs = 5000;
+const offerTimeoutMs = 5000;
 
 type Offer = SnapshotRef & { readonly epoch: number };
 
@@ -50,7 +50,7 @@ async function newestOffer(
   signal: AbortSignal,
 ): Promise<Offer | undefined> {
   const offersOf = async (server: string, over: AbortSignal): Promise<readonly Offer[]> => {
-    const options = { patienceMs: offerPatienceMs, signal: over };
+    const options = { timeoutMs: offerTimeoutMs, signal: over };
     const wire = await askBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
     const offer = verifyOffer(trust, wire);
     return offer.ok ? [offer.value] : [];
@@ -67,7 +67,7 @@ function fetchPiece(
   return pool.first("a piece of the certified state", async (server, over) => {
     signal.throwIfAborted();
     const url = `${server}/.smalti/state/${digest}?bytes=${bytes}`;
-    const answer = await askBytes(url, bytes, { patienceMs: pool.patienceMs, signal: over });
+    const answer = await askBytes(url, bytes, { timeoutMs: pool.timeoutMs, signal: over });
     return sha256(answer) === digest ? ok(answer) : wrong("a piece of the state has other bytes");
   });
 }

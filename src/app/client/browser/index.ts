@@ -61,14 +61,14 @@ export async function followEpochs(network: Network, server: string): Promise<Ne
 }
 
 /** Time without a byte after which a request is given up, milliseconds. */
-const patienceMs = 15_000;
+const timeoutMs = 15_000;
 
 /** Reads an answer, and one byte more than `most` at the most: a server that lies may never end. */
 async function answerOf(url: string, most: number): Promise<Uint8Array> {
   const stop = new AbortController();
   const late = (): void =>
-    stop.abort(new CodedError("SILENT", `${url}: no byte within ${patienceMs} ms`));
-  let timer = setTimeout(late, patienceMs);
+    stop.abort(new CodedError("SILENT", `${url}: no byte within ${timeoutMs} ms`));
+  let timer = setTimeout(late, timeoutMs);
   const pieces: Uint8Array[] = [];
   let length = 0;
   try {
@@ -76,7 +76,7 @@ async function answerOf(url: string, most: number): Promise<Uint8Array> {
     const reader = body?.getReader();
     for (let next = await reader?.read(); next?.value; next = await reader?.read()) {
       clearTimeout(timer);
-      timer = setTimeout(late, patienceMs);
+      timer = setTimeout(late, timeoutMs);
       length += next.value.length;
       pieces.push(next.value);
       if (length <= most) continue;

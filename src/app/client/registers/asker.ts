@@ -58,20 +58,20 @@ const hedgeMs = 150;
 export class Asker {
   readonly way: RegisterWay;
   readonly verifier: Verifier;
-  readonly #patienceMs: number;
+  readonly #timeoutMs: number;
   readonly #graceMs: number;
   readonly #late: Avoided;
 
   constructor(options: {
     readonly way: RegisterWay;
     readonly verifier: Verifier;
-    readonly patienceMs: number;
+    readonly timeoutMs: number;
     readonly graceMs: number;
     readonly nowMs: () => number;
   }) {
     this.way = options.way;
     this.verifier = options.verifier;
-    this.#patienceMs = options.patienceMs;
+    this.#timeoutMs = options.timeoutMs;
     this.#graceMs = options.graceMs;
     this.#late = new Avoided({ firstMs: lateMs, longestMs: lateMs }, options.nowMs);
   }
@@ -99,7 +99,7 @@ export class Asker {
       system: systemOf(network),
       order: this.#order(network),
       forAllMs: isForAll ? this.#graceMs : undefined,
-      patienceMs: this.#patienceMs + waitMs,
+      timeoutMs: this.#timeoutMs + waitMs,
       hedgeMs: hedgeMs + waitMs,
       ask: async (member, how) => {
         const server = network.writers[member];

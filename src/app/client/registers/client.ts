@@ -84,19 +84,22 @@ export class RegisterClient {
   readonly #seen = new Map<string, RegisterRecord>();
 
   /**
-   * `patienceMs`: how long a quorum may take, ten seconds by default. `graceMs`: how long a record is still sent to the
+   * `timeoutMs`: how long a quorum may take, ten seconds by default. `graceMs`: how long a record is still sent to the
    * other writers once a quorum has it. The default is two seconds. A process that is about to end uses less.
    */
   constructor(options: {
     readonly way: RegisterWay;
     readonly verifier: Verifier;
+    readonly timeoutMs?: number;
+    /** @deprecated Use `timeoutMs`. */
     readonly patienceMs?: number;
     readonly graceMs?: number;
     readonly nowMs?: () => number;
   }) {
-    const { patienceMs = 10_000, graceMs = 2000, nowMs = () => performance.now() } = options;
+    const timeoutMs = options.timeoutMs ?? options.patienceMs ?? 10_000;
+    const { graceMs = 2000, nowMs = () => performance.now() } = options;
     const { way, verifier } = options;
-    this.#asker = new Asker({ way, verifier, patienceMs, graceMs, nowMs });
+    this.#asker = new Asker({ way, verifier, timeoutMs, graceMs, nowMs });
     this.#verifier = verifier;
   }
 

@@ -10,7 +10,7 @@ import type { RegisterWay, ServerOf } from "./way.ts";
 /** Path at which writers answer requests about registers. */
 const registersPath = "/.smalti/v1/registers";
 /** Time limit for an answer, on top of the wait that it asks for, milliseconds. */
-const patienceMs = 5000;
+const timeoutMs = 5000;
 /** Time between two questions to the same guides, milliseconds. */
 const guidesEveryMs = 5000;
 
@@ -73,21 +73,21 @@ export class HttpWay implements RegisterWay {
   ): Promise<Uint8Array> {
     if (waitMs === 0 && !isLong) return this.#batchesTo(http).ask(request, signal);
     const url = `${http}${registersPath}?wait=${waitMs / 1000}&known=${known ?? ""}`;
-    return post(url, request, { patienceMs: patienceMs + waitMs, signal });
+    return post(url, request, { timeoutMs: timeoutMs + waitMs, signal });
   }
 
   #batchesTo(http: string): Batches {
     const known =
       this.#batches.get(http) ??
       new Batches((body, isMany) =>
-        post(`${http}${registersPath}${isMany ? "?many" : ""}`, body, { patienceMs }),
+        post(`${http}${registersPath}${isMany ? "?many" : ""}`, body, { timeoutMs }),
       );
     this.#batches.set(http, known);
     return known;
   }
 
   advance({ http }: Pick<ServerOf, "http">): Promise<boolean> {
-    return this.#trust.advance(http, { patienceMs }).catch(() => false);
+    return this.#trust.advance(http, { timeoutMs }).catch(() => false);
   }
 
   nonce(): Digest {
@@ -114,7 +114,7 @@ export function registersOf(
 function post(
   url: string,
   body: Uint8Array,
-  how: { readonly patienceMs: number; readonly signal?: AbortSignal },
+  how: { readonly timeoutMs: number; readonly signal?: AbortSignal },
 ): Promise<Uint8Array> {
   const headers = { "content-type": "application/octet-stream" };
   return askBytes(url, limits.registerAnswerBytesMax, { method: "POST", headers, body, ...how });

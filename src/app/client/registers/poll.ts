@@ -6,7 +6,7 @@ import { askQuorum } from "./quorum-call.ts";
 
 /** From this number of mirrors on, a quorum is some rows and columns of a square, not most of all mirrors. */
 const gridFrom = 49;
-const patienceMs = 15_000;
+const timeoutMs = 15_000;
 const hedgeMs = 2000;
 
 /** Result of a poll among mirrors. Their answers are not signed, so more of them must say the same than may lie. */
@@ -44,7 +44,7 @@ export async function pollMirrors(
   const answers = await askQuorum<number>({
     system,
     order: mirrors.map((_, i) => i),
-    patienceMs,
+    timeoutMs,
     hedgeMs,
     ask: (member, { signal }) => heightOf(mirrors[member] ?? "", signal),
     later,

@@ -6,7 +6,7 @@ type Asking<T> = Parameters<typeof askMany<number, T>>[0];
 
 /** One question to a quorum. */
 export interface QuorumCall<T>
-  extends Required<Pick<Asking<T>, "ask" | "patienceMs" | "hedgeMs" | "later">>,
+  extends Required<Pick<Asking<T>, "ask" | "timeoutMs" | "hedgeMs" | "later">>,
     Pick<Asking<T>, "isFinal" | "onLate" | "signal"> {
   readonly system: QuorumSystem;
   /** All members, in the order in which they are asked. */

@@ -69,7 +69,7 @@ export class AuditReports {
   async #asked(http: string, key: PublicKey): Promise<Uint8Array | undefined> {
     const { network, verifier } = this.#parts;
     const url = `${http}/.smalti/v1/audits/${key}`;
-    const patience = { patienceMs: 3000 };
+    const patience = { timeoutMs: 3000 };
     const wire = await askBytes(url, limits.auditReportBytesMax, patience).catch(() => undefined);
     const report = wire && readReport(wire, { group: network.group, verifier });
     return report?.ok && report.value.by === key ? wire : undefined;

@@ -24,7 +24,7 @@ const lookEveryMs = 1000;
 const mirrorsAtOnce = 4;
 /** Files that one audit asks for, at most. */
 const filesAtOnce = 4;
-const patienceMs = 5000;
+const timeoutMs = 5000;
 
 interface AuditorParts {
   readonly network: Network;
@@ -185,7 +185,7 @@ async function heightOf(
   { url, key }: SignedRecord,
   by: { readonly signal: AbortSignal; readonly reach: Reach },
 ): Promise<number | undefined> {
-  const asked = askFields(`${url}/.smalti/status.json`, { patienceMs, ...by });
+  const asked = askFields(`${url}/.smalti/status.json`, { timeoutMs, ...by });
   const { nodeKey, height } = await asked.catch((): Fields => ({}));
   return nodeKey === key && isNatural(height) ? height : undefined;
 }

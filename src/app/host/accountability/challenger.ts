@@ -25,7 +25,7 @@ import type { Log, Metrics } from "../telemetry/index.ts";
 const everyMs = 1000;
 /** Largest blob that a challenge after a publication asks for, bytes: the proof of a wrong answer contains the blob. */
 const contentBytesMax = 2048;
-const patienceMs = 5000;
+const timeoutMs = 5000;
 
 export interface ChallengerParts {
   readonly network: Network;
@@ -127,7 +127,7 @@ export class Challenger {
     if (start !== undefined) asked.set("bytes", `${start}-${start + bytes.length}`);
     if (at !== undefined) asked.set("at", `${at.height}/${at.path}`);
     const said = await askFields(`${http}/.smalti/v1/possession/${digest}?${asked}`, {
-      ...{ patienceMs, reach: this.#parts.neighbours.reach },
+      ...{ timeoutMs, reach: this.#parts.neighbours.reach },
       ...(signal === undefined ? {} : { signal }),
     });
     // An answer under another key would convict that key, and let this host go free.

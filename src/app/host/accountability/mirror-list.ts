@@ -16,7 +16,7 @@ import type { Heads } from "../sync/index.ts";
 const lookEveryMs = 30_000;
 
 /** Time that a request waits for the writers' answers, milliseconds. */
-const patienceMs = 1500;
+const timeoutMs = 1500;
 
 interface Known {
   readonly name: string | undefined;
@@ -73,7 +73,7 @@ export class MirrorList implements Service {
       const done = Promise.all(others.map(({ http }) => this.#look(http, this.#end.signal)));
       this.#asked = { done, untilMs: nowMs + lookEveryMs };
     }
-    await Promise.race([this.#asked.done, sleep(patienceMs, undefined, { ref: false })]);
+    await Promise.race([this.#asked.done, sleep(timeoutMs, undefined, { ref: false })]);
   }
 
   get #urls(): readonly string[] {
@@ -83,7 +83,7 @@ export class MirrorList implements Service {
   async #look(url: string, signal: AbortSignal): Promise<void> {
     const { group } = this.#parts.network;
     try {
-      const status = await askFields(`${url}/.smalti/status.json`, { patienceMs: 5000, signal });
+      const status = await askFields(`${url}/.smalti/status.json`, { timeoutMs: 5000, signal });
       const key = isPublicKey(status["nodeKey"]) ? status["nodeKey"] : undefined;
       const height = isNatural(status["height"]) ? status["height"] : undefined;
       const isOurs = status["group"] === group && key !== undefined && height !== undefined;

@@ -94,7 +94,7 @@ export class EpochEnd implements Service {
    */
   look(): void {
     if (this.#stop.signal.aborted) return;
-    if (this.#parts.heads.isOver(this.#writer.state)) return this.#goOn();
+    if (this.#parts.heads.isOver(this.#writer.state)) return this.#advance();
     const { endingMs, next } = this.#writer.state.membership;
     if (endingMs !== undefined && next === undefined && endingMs !== this.#announcedMs) {
       this.#announcedMs = endingMs;
@@ -107,7 +107,7 @@ export class EpochEnd implements Service {
     }
   }
 
-  #goOn(): void {
+  #advance(): void {
     this.stop();
     this.#parts.moveOn();
   }
@@ -212,8 +212,8 @@ export class EpochEnd implements Service {
     const { network, verifier } = this.#parts;
     const trust = { network, verifier };
     const { signal } = this.#stop;
-    const how = { patienceMs: 2000, signal, reach };
+    const how = { timeoutMs: 2000, signal, reach };
     const found = await hopsFrom(server, trust, how).catch(() => []);
-    if (!signal.aborted && storeHops(found, this.#parts)) this.#goOn();
+    if (!signal.aborted && storeHops(found, this.#parts)) this.#advance();
   }
 }

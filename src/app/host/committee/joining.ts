@@ -57,7 +57,7 @@ export class Joining implements Service {
         method: "POST",
         headers,
         body,
-        patienceMs: 5000,
+        timeoutMs: 5000,
         signal,
       }),
     );

@@ -155,7 +155,7 @@ export class RefoundingDesk implements Service {
     const [document] = lostIn === undefined ? [] : hopsIn(store.state, lostIn, lostIn.epoch);
     const here = new Set(network.writers.map(({ http }) => http));
     const lost = (lostIn?.writers ?? []).map(({ http }) => http).filter((http) => !here.has(http));
-    const asked = { patienceMs: 3000, signal };
+    const asked = { timeoutMs: 3000, signal };
     const notes = await Promise.all(
       lost.map((http) =>
         askBytes(`${http}/.smalti/checkpoint`, limits.noteBytesMax, asked).then(String, () => ""),

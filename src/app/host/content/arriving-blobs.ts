@@ -197,7 +197,7 @@ export class ArrivingBlobs {
     const [from, to] = lacking;
     const { digest } = blob;
     const url = `${source}/.smalti/v1/blobs/${digest}/part?bytes=${from}-${to}`;
-    const deadlineMs = patience.patienceMs + stallMs + (to - from) / leastBytesPerMs;
+    const deadlineMs = patience.timeoutMs + stallMs + (to - from) / leastBytesPerMs;
     const asked = {
       ...patience,
       deadlineMs,

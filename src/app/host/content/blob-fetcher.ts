@@ -36,9 +36,9 @@ interface Fetch extends Patience {
 }
 
 /** Time-out after which a silent source is skipped in favour of others, milliseconds. */
-const shortPatienceMs = 700;
+const shortTimeoutMs = 700;
 /** The same while hosts fetch an update together. */
-const togetherPatienceMs = 3000;
+const togetherTimeoutMs = 3000;
 /** For how long a silent source is asked only after the others, milliseconds. */
 const lateMs = { firstMs: 1000, longestMs: 30_000 };
 
@@ -111,7 +111,7 @@ export class BlobFetcher {
   ): Promise<boolean> {
     try {
       if (blob.size > limits.packedBlobBytesMax)
-        await this.#large.early(source, blob, togetherPatienceMs);
+        await this.#large.early(source, blob, togetherTimeoutMs);
     } catch (error) {
       if (error instanceof StorageError) throw error;
       // The publisher may have lied as well as the source.
@@ -194,7 +194,7 @@ export class BlobFetcher {
     // A source that has failed is asked again when the others offer little, so leaving it again would not help.
     const failed = new Set<string>();
     const patienceWith = (source: string, signal: AbortSignal): Patience => ({
-      ...{ patienceMs: togetherPatienceMs, signal },
+      ...{ timeoutMs: togetherTimeoutMs, signal },
       isStrict: this.#isStrict && !failed.has(source),
     });
     await this.#swarm?.run(changes, {
@@ -245,7 +245,7 @@ export class BlobFetcher {
     let haveAnswered = true;
     for (const source of sources) {
       if (missing.size === 0 || this.isStopped) return { late, haveAnswered: false };
-      const by = { missing, bases, patienceMs: shortPatienceMs, isStrict: this.#isStrict };
+      const by = { missing, bases, timeoutMs: shortTimeoutMs, isStrict: this.#isStrict };
       if (!this.#late.has(source) && (await this.#fetchFrom(source, by))) continue;
       haveAnswered = false;
       // Looked at now: by the end of the round, a first delay is forgiven.
@@ -266,7 +266,7 @@ export class BlobFetcher {
       setMaxListeners(0, signal);
       if (this.#isStrict) turns?.untilOver(source, missing, signal).then(abort, abort);
       try {
-        await this.#fetchFrom(source, { missing, bases, patienceMs: stallMs, signal });
+        await this.#fetchFrom(source, { missing, bases, timeoutMs: stallMs, signal });
         if (signal.aborted) return false;
       } finally {
         abort();

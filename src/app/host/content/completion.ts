@@ -41,7 +41,7 @@ export class Completion {
   }
 
   /** Continues, because there may be a new height. */
-  goOn(): void {
+  advance(): void {
     this.#running ??= this.#parts
       .untilDone("complete a height", () => this.#run())
       .finally(() => {

@@ -9,7 +9,7 @@ import { sideBySide } from "./side-by-side.ts";
 
 /** Sources asked for offers in one round. Each round asks others. */
 const askedAtOnce = 4;
-const patienceMs = 2000;
+const timeoutMs = 2000;
 /** Bytes requested from one source in one round. */
 const roomBytes = 16 * 1024 * 1024;
 const restMs = { first: 100, longest: 3000 };
@@ -230,7 +230,7 @@ export class ContentSwarm {
       method: "POST",
       headers: { "content-type": "application/octet-stream" },
       body: bits,
-      patienceMs,
+      timeoutMs,
       reach: this.#sources.reach,
     }).catch(() => {
       this.#avoided.failed(source);

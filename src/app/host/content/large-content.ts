@@ -81,7 +81,7 @@ export class LargeContent {
   async early(
     source: string,
     blob: Omit<Large, "base"> & { readonly by: string },
-    patienceMs: number,
+    timeoutMs: number,
   ): Promise<void> {
     const name = nameOf(source, blob);
     const running = this.#early.get(name);
@@ -91,7 +91,7 @@ export class LargeContent {
     const own = { ...blob, base: undefined, by: `${blob.by}size${blob.size}` };
     const load = async (): Promise<void> => {
       try {
-        await this.#load(source, own, { patienceMs });
+        await this.#load(source, own, { timeoutMs });
       } finally {
         await this.#blobs.removePartial(own);
       }
@@ -191,13 +191,13 @@ export class LargeContent {
   async #bytesFrom(
     source: string,
     { digest, size }: { readonly digest: Digest; readonly size: number },
-    { start, end, patienceMs, signal = this.#signal }: Part,
+    { start, end, timeoutMs, signal = this.#signal }: Part,
   ): Promise<{ readonly body: IncomingMessage; readonly from: number }> {
     const isPart = (start > 0 && start < size) || end < size;
     const headers: Record<string, string> = isPart ? { range: `bytes=${start}-${end - 1}` } : {};
     const { body, statusCode } = await ask(`${source}/.smalti/blob/sha256/${digest}`, {
       headers,
-      ...{ patienceMs, signal },
+      ...{ timeoutMs, signal },
       reach: this.#reach,
     });
     return { body, from: isPart && statusCode === 206 ? start : 0 };

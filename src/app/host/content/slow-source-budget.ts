@@ -55,7 +55,7 @@ function isAtAny(
   digest: Digest,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const how = { method: "HEAD", patienceMs: lookMs, signal } as const;
+  const how = { method: "HEAD", timeoutMs: lookMs, signal } as const;
   const claims = sources.map(async (source) => {
     drop((await ask(`${source}/.smalti/blob/sha256/${digest}`, how)).body);
     return true;

@@ -99,7 +99,7 @@ export function basesOf(changes: ChangeList, before: Before): Bases {
 /** How long to wait for a source. */
 export interface Patience {
   /** For so many milliseconds it may be silent. */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   /** Whether it may also lag behind the usual pace for that long only, because another source may be faster. */
   readonly isStrict?: boolean;
   /** Ends the transfer. */
@@ -110,8 +110,8 @@ export interface Patience {
 const shortBytesPerMs = 1;
 
 /** The pace that a source must keep. */
-export function paceOf({ patienceMs, isStrict = false }: Patience, kind: "large" | "short"): Pace {
-  if (isStrict) return { bytesPerMs: leastBytesPerMs, lagMs: patienceMs };
+export function paceOf({ timeoutMs, isStrict = false }: Patience, kind: "large" | "short"): Pace {
+  if (isStrict) return { bytesPerMs: leastBytesPerMs, lagMs: timeoutMs };
   return {
     bytesPerMs: kind === "large" ? leastBytesPerMs : shortBytesPerMs,
     lagMs: stallMs,

@@ -22,7 +22,7 @@ import type { NeighbourReport } from "../gateway/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
 /** Time-out for the answer of a neighbour, milliseconds. */
-const patienceMs = 5000;
+const timeoutMs = 5000;
 /** Interval at which this host signs its record anew, milliseconds. Others forget a record after an hour. */
 const renewMs = 1_500_000;
 const answerBytesMax = 65_536;
@@ -190,7 +190,7 @@ export class Neighbours {
       method: "POST",
       headers: { "content-type": "application/octet-stream" },
       body: message,
-      patienceMs,
+      timeoutMs,
       signal: this.#stop.signal,
       reach: this.reach,
     });

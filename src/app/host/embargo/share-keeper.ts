@@ -226,7 +226,7 @@ export class ShareKeeper implements Service {
     const body = word();
     if (this.#submit(what, messageKinds.share, body)) return;
     const headers = { "content-type": "application/octet-stream" };
-    const how = { method: "POST", headers, body, patienceMs: againMs, signal } as const;
+    const how = { method: "POST", headers, body, timeoutMs: againMs, signal } as const;
     await Promise.allSettled(
       network.writers.map(({ http }) => askFields(`${http}/.smalti/v1/shares`, how)),
     );

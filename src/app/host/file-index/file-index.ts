@@ -56,7 +56,7 @@ export class FileIndex {
   }
 
   /** Adds the files of new heights, if anybody ever asked for files. */
-  async goOn(): Promise<void> {
+  async advance(): Promise<void> {
     if (this.#state.get(stateKeys.indexed) !== undefined) await this.#reach();
   }
 

@@ -293,7 +293,7 @@ async function fetchLarge(
   for (const server of servers) {
     // If this server fails, the next one may have the blob.
     await content
-      .fetch(server, { ...blob, base: undefined }, { patienceMs: stallMs })
+      .fetch(server, { ...blob, base: undefined }, { timeoutMs: stallMs })
       .catch(() => undefined);
     if (blobs.has(blob.digest)) return true;
   }

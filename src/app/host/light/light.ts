@@ -13,7 +13,7 @@ import { type LiarRow, Liars } from "./liars.ts";
 import { LightHost } from "./light-host.ts";
 
 /** After so long without an answer, another server is asked, milliseconds. */
-const patienceMs = 3000;
+const timeoutMs = 3000;
 
 export interface LightOptions {
   readonly trust: Trust;
@@ -55,7 +55,7 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
   const client: MirrorClient = new MirrorClient({
     trust,
     servers,
-    patienceMs,
+    timeoutMs,
     marks: new MarkFile(stateDirectory, trust.network.group),
     // The head keeper bounds the age of what is served.
     maxAgeS: Number.POSITIVE_INFINITY,

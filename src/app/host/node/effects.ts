@@ -57,7 +57,7 @@ export class SharedEffects {
         archive.keepCheckpoint(effect.due.size, effect.note);
         heads.certified({ due: effect.due, note: effect.note });
         this.#here.skips.onCertified(effect.due.size);
-        content.goOn();
+        content.advance();
         news.notify();
         // After all effects of this turn.
         return queueMicrotask(() => this.#role.onEpoch());
@@ -125,7 +125,7 @@ export class SharedEffects {
         this.#role.onFinished(event.id);
         return news.notify();
       case "height":
-        return content.goOn();
+        return content.advance();
       case "unsealed":
         return this.#here.unsealer.open(event);
       case "ignored":

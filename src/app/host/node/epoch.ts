@@ -190,7 +190,7 @@ function withDuties(of: Basis & Play, desk: Desk): Epoch {
     certificateCopier(of),
     of.skips,
     ...of.services,
-    { start: () => content.goOn() },
+    { start: () => content.advance() },
     ...[mirrors, snapshots, refounding, collector, upkeep, scrubber],
     // A later protocol version may have other rules for shares.
     ...(unsupportedProtocol(role.state) === undefined ? [new ShareKeeper(of), signer] : []),

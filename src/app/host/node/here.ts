@@ -98,7 +98,7 @@ export function openHere(
     onComplete: (height, changes) => {
       heads.complete(height);
       metrics.height.set(heads.servedHeight);
-      void errands.run("index the files", () => files.goOn());
+      void errands.run("index the files", () => files.advance());
       if (changes !== undefined) present().onComplete(changes);
       news.notify();
     },

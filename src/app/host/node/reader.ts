@@ -223,14 +223,14 @@ export class Reader implements ReaderRole, Service {
 
   onEpoch(): void {
     if (this.#asker.signal.aborted) return;
-    if (this.#isOver) this.#goOn();
+    if (this.#isOver) this.#advance();
   }
 
   get #isOver(): boolean {
     return this.#here.heads.isOver(this.state);
   }
 
-  #goOn(): void {
+  #advance(): void {
     this.#asker.abort();
     this.#moveOn();
   }
@@ -332,7 +332,7 @@ export class Reader implements ReaderRole, Service {
     const { signal } = this.#asker;
     const found = await hopsFrom(source, trust, { signal, reach: this.#reach }).catch(() => []);
     if (signal.aborted) return;
-    if (storeHops(found, { ...this.#here, verifier: this.#verifier })) this.#goOn();
+    if (storeHops(found, { ...this.#here, verifier: this.#verifier })) this.#advance();
   }
 
   /** Asks a source that follows another group for the founding documents of splits, and keeps those that verify. */
@@ -404,7 +404,7 @@ export class Reader implements ReaderRole, Service {
   #endIfReached(): void {
     if (!this.#machine.isAtEnd || this.#asker.signal.aborted) return;
     const isSplit = !this.#isOver && this.#newest.group !== this.#here.network.group;
-    if (!isSplit) return this.#goOn();
+    if (!isSplit) return this.#advance();
     this.#asker.abort();
     void this.#here.end(new SplitReachedError());
   }

@@ -22,7 +22,7 @@ import { pause, type RegisterWay } from "../../client/registers/index.ts";
 import { isHistory, type Offer, type Offers } from "./offers.ts";
 
 /** Time limit for one answer, milliseconds. */
-const patienceMs = 20_000;
+const timeoutMs = 20_000;
 /** After this time, other walks may fetch the same values, milliseconds. */
 const hedgeMs = 3000;
 const againMs = 500;
@@ -102,13 +102,13 @@ export class Walk {
     return reply.value.body;
   }
 
-  /** Runs `work`, and aborts it after {@link patienceMs} or when the transfer ends. */
+  /** Runs `work`, and aborts it after {@link timeoutMs} or when the transfer ends. */
   async #patiently<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { way, signal } = this.#trail;
     const stop = new AbortController();
     const callOff = (): void => stop.abort();
     signal.addEventListener("abort", callOff, { signal: stop.signal });
-    const settled = way.later(patienceMs, callOff);
+    const settled = way.later(timeoutMs, callOff);
     try {
       return await work(stop.signal);
     } finally {

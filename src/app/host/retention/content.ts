@@ -98,8 +98,8 @@ export class Content {
   }
 
   /** Fetches the content of new heights. */
-  goOn(): void {
-    this.#completion.goOn();
+  advance(): void {
+    this.#completion.advance();
   }
 
   /** Returns a function that finds the file at a path in the trees under `trees`. */

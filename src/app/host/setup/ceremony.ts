@@ -41,7 +41,7 @@ export interface Agreed {
 
 const root = "/agree";
 /** Time for one question, milliseconds. */
-const patienceMs = 2000;
+const timeoutMs = 2000;
 
 /**
  * Takes part in a ceremony over HTTP. Waits for all others until it begins, and compares their plans and clocks. Throws
@@ -62,8 +62,8 @@ export async function holdCeremony(options: CeremonyOptions): Promise<Agreed> {
   });
   server.maxConnections = 16 * keys.length;
   // Strangers must not hold these for long.
-  server.requestTimeout = patienceMs;
-  server.headersTimeout = patienceMs;
+  server.requestTimeout = timeoutMs;
+  server.headersTimeout = timeoutMs;
   server.listen(options.listen.port, options.listen.host);
   await once(server, "listening");
   try {
@@ -116,8 +116,8 @@ async function meet(
 ): Promise<void> {
   for (;;) {
     const askedMs = Date.now();
-    const leftMs = Math.min(patienceMs, Math.max(100, startMs - askedMs));
-    const by = { patienceMs: leftMs, deadlineMs: leftMs };
+    const leftMs = Math.min(timeoutMs, Math.max(100, startMs - askedMs));
+    const by = { timeoutMs: leftMs, deadlineMs: leftMs };
     const said = await askFields(http, by).catch(() => undefined);
     if (said !== undefined) return compare(http, { said, askedMs, plan, roundMs });
     if (Date.now() > startMs)
@@ -202,7 +202,7 @@ async function send(
   { body, untilMs }: { readonly body: Uint8Array; readonly untilMs: number },
 ): Promise<void> {
   for (; performance.now() < untilMs; await sleep(100)) {
-    const options = { method: "POST", body, patienceMs, deadlineMs: patienceMs } as const;
+    const options = { method: "POST", body, timeoutMs, deadlineMs: timeoutMs } as const;
     const isDone = await askBytes(http, 10_000, options).then(
       () => true,
       (error: unknown) => error instanceof ServerError && error.status === 400,

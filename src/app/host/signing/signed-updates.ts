@@ -173,7 +173,7 @@ export class SignedUpdates {
     // Programs refuse a signature that is older than its key, and apt keeps a state that is newer.
     const timeOf = (path: string): number =>
       Math.max(Math.ceil(Math.max(acceptedMs, dated.get(path) ?? 0) / 1000), ...made);
-    const goOn = (): void => {
+    const advance = (): void => {
       endMs = performance.now() + againMs;
     };
     const signed = await signFiles(changes, {
@@ -183,7 +183,7 @@ export class SignedUpdates {
       work: async (step) => {
         endMs = Number.POSITIVE_INFINITY;
         await this.#workInLine.run(publisher, 1, () => this.#working.run(step));
-        goOn();
+        advance();
       },
       sign: (key, messages) => this.#signing.signMany(key, messages, isGone),
     });
@@ -192,7 +192,7 @@ export class SignedUpdates {
     await this.#publisher.publish({
       ...{ tree, baseHeight, nonce: id.slice(0, 32), signed, by: first.key, isGone },
       source: { kind: signedSource, url: id, observers: 0 },
-      onStored: goOn,
+      onStored: advance,
     });
   }
 }

@@ -189,7 +189,7 @@ export class JointSigner implements Service, Signing {
     const { network } = this.#of;
     if (this.#submit(name, messageKinds.joint, body)) return;
     const headers = { "content-type": "application/octet-stream" };
-    const how = { method: "POST", headers, body, patienceMs: againMs, signal } as const;
+    const how = { method: "POST", headers, body, timeoutMs: againMs, signal } as const;
     await Promise.allSettled(
       network.writers.map(({ http }) => askFields(`${http}/.smalti/v1/joint-keys`, how)),
     );

@@ -168,7 +168,7 @@ export class NewsAsker {
     const url = `${source}/.smalti/v1/commits?${after}&wait=${wait}${tell}${place}`;
     return askBytes(url, limits.frameBytesMax, {
       signal: this.#stop.signal,
-      patienceMs: (wait + 15) * 1000,
+      timeoutMs: (wait + 15) * 1000,
       reach: this.#reach,
     });
   }

@@ -28,7 +28,7 @@ export async function olderHead(
   if (due === undefined || due.height === 0 || due.size <= (heads.served?.due.size ?? 0))
     return undefined;
   const url = `${source}/.smalti/checkpoint/${due.size}`;
-  const note = (await askBytes(url, noteBytesMax, { patienceMs: 5000, reach })).toString();
+  const note = (await askBytes(url, noteBytesMax, { timeoutMs: 5000, reach })).toString();
   const verified = verifyNote(note, { ...network, verifier });
   if (!verified.ok || !equalBytes(verified.value.checkpoint.root, due.root)) return undefined;
   return { due, note: verified.value.note };

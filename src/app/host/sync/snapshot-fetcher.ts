@@ -15,7 +15,7 @@ const piecesAtOnce = 6;
  */
 const lateMs = 3000;
 const fruitlessMs = 30_000;
-const offerPatienceMs = 4000;
+const offerTimeoutMs = 4000;
 
 /** Progress of a transfer: `pieces` have arrived, out of `of`. */
 export interface TransferProgress {
@@ -32,7 +32,7 @@ export async function newestOffer(
     server: string,
     signal: AbortSignal,
   ): Promise<readonly NamedSnapshot[]> => {
-    const options = { patienceMs: offerPatienceMs, signal };
+    const options = { timeoutMs: offerTimeoutMs, signal };
     const wire = await askBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
     const offer = verifyOffer(trust, wire);
     return offer.ok ? [offer.value] : [];
@@ -120,7 +120,7 @@ export class SnapshotFetcher {
 
   async #ask(server: string, { digest, bytes }: SnapshotRef): Promise<Uint8Array | undefined> {
     const url = `${server}/.smalti/state/${digest}?bytes=${bytes}`;
-    const answer = await askBytes(url, bytes, { patienceMs: 5000, signal: this.#signal }).catch(
+    const answer = await askBytes(url, bytes, { timeoutMs: 5000, signal: this.#signal }).catch(
       () => undefined,
     );
     if (answer === undefined) this.#late.failed(server);

@@ -35,7 +35,7 @@ export class SourceKeys {
 
   #learn(source: string): void {
     if (this.#asked.begin(source) !== "new") return;
-    const asked = { patienceMs: 5000, reach: this.#reach };
+    const asked = { timeoutMs: 5000, reach: this.#reach };
     void askFields(`${source}/.smalti/status.json`, asked).then(
       ({ nodeKey }) => {
         if (isPublicKey(nodeKey)) this.#keep(source, nodeKey);

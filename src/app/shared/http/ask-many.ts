@@ -65,7 +65,7 @@ export interface Asking<Host, T> {
   /** Time after which others are asked in the place of silent hosts, milliseconds. They may still answer. */
   readonly hedgeMs?: number | undefined;
   /** Time after which the question ends if too few have answered, milliseconds. */
-  readonly patienceMs?: number;
+  readonly timeoutMs?: number;
   /** How long it still waits for others after an answer, once there are enough, milliseconds. */
   readonly graceMs?: (answers: ReadonlyMap<Host, T>) => number;
   /** How long the question still goes to the others after its end, because they should get it too, milliseconds. */
@@ -128,7 +128,7 @@ class Question<Host, T> {
   }
 
   run(): Promise<Asked<Host, T>> {
-    const { patienceMs, signal: from } = this.#asking;
+    const { timeoutMs, signal: from } = this.#asking;
     const { signal } = this.#stop;
     return new Promise((resolve, reject) => {
       this.#resolve = resolve;
@@ -137,7 +137,7 @@ class Question<Host, T> {
       if (from?.aborted === true) return callOff();
       from?.addEventListener("abort", callOff, { signal });
       this.#more();
-      if (patienceMs !== undefined) this.#in(patienceMs, () => this.#giveUp());
+      if (timeoutMs !== undefined) this.#in(timeoutMs, () => this.#giveUp());
       this.#hedge();
     });
   }

@@ -17,7 +17,7 @@ export interface Question {
   readonly headers: Record<string, string>;
   readonly body: Uint8Array | string | AsyncIterable<Uint8Array> | undefined;
   /** Milliseconds to wait for the headers, and between two pieces of the body. 0 waits for ever. */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   /** Whether the server may be in a private network. */
   readonly mayBeInside: boolean;
@@ -94,7 +94,7 @@ export function drop(body: IncomingMessage): void {
 
 /** Returns what sends the request. */
 async function opener(url: string, question: Question): Promise<() => ClientRequest> {
-  const { method, patienceMs: timeout, signal, mayBeInside } = question;
+  const { method, timeoutMs: timeout, signal, mayBeInside } = question;
   const headers = { ...loginFor(url), ...question.headers };
   const options = { method, headers, timeout, ...(signal === undefined ? {} : { signal }) };
   const reach = mayBeInside ? "any" : "outside";
@@ -114,13 +114,13 @@ function isStream(body: Question["body"]): body is AsyncIterable<Uint8Array> {
 /** Answers with a status of 1xx after which a request is given up. */
 const interimMax = 16;
 
-function answerTo(asked: ClientRequest, { body, patienceMs }: Question): Promise<Answer> {
+function answerTo(asked: ClientRequest, { body, timeoutMs }: Question): Promise<Answer> {
   return new Promise((resolve, reject) => {
     const late = (): void =>
-      void asked.destroy(new CodedError("SILENT", `no answer within ${patienceMs} ms`));
+      void asked.destroy(new CodedError("SILENT", `no answer within ${timeoutMs} ms`));
     let headTimer: NodeJS.Timeout | undefined;
     const startTimer = (): void => {
-      if (patienceMs > 0) headTimer = setTimeout(late, patienceMs);
+      if (timeoutMs > 0) headTimer = setTimeout(late, timeoutMs);
     };
     let hasAnswered = false;
     const failed = (error: Error): void => {
@@ -142,7 +142,7 @@ function answerTo(asked: ClientRequest, { body, patienceMs }: Question): Promise
       hasAnswered = true;
       clearTimeout(headTimer);
       asked.off("timeout", late).off("finish", startTimer);
-      giveUpWhenIdle(answer, patienceMs);
+      giveUpWhenIdle(answer, timeoutMs);
       readInBulk(answer);
       // A server that answers before it received the whole body does not want the rest. Node sends no more of it.
       answer.once("end", () => {
@@ -171,15 +171,15 @@ async function send(body: AsyncIterable<Uint8Array>, asked: ClientRequest): Prom
 }
 
 /**
- * Aborts a response when the server sends nothing for `patienceMs`. Unread data, now or at the previous check, means
+ * Aborts a response when the server sends nothing for `timeoutMs`. Unread data, now or at the previous check, means
  * that the delay is on this side.
  */
-function giveUpWhenIdle(answer: IncomingMessage, patienceMs: number): void {
+function giveUpWhenIdle(answer: IncomingMessage, timeoutMs: number): void {
   let isOurs = false;
   answer.on("timeout", () => {
     const wasOurs = isOurs;
     isOurs = answer.readableLength > 0;
-    if (isOurs || wasOurs) answer.socket.setTimeout(patienceMs);
-    else answer.destroy(new CodedError("SILENT", `no byte within ${patienceMs} ms`));
+    if (isOurs || wasOurs) answer.socket.setTimeout(timeoutMs);
+    else answer.destroy(new CodedError("SILENT", `no byte within ${timeoutMs} ms`));
   });
 }

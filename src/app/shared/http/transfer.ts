@@ -31,7 +31,7 @@ export interface Ask {
   readonly headers?: Record<string, string>;
   readonly body?: Body;
   /** Milliseconds to wait for the headers, and between two pieces of the body. 0 waits for ever. */
-  readonly patienceMs?: number;
+  readonly timeoutMs?: number;
   /** Milliseconds until the whole answer must have arrived. Default: twice the patience. {@link ask} ignores it. */
   readonly deadlineMs?: number;
   /** Ends an answer that drips long before its deadline. {@link ask} ignores it. */
@@ -47,12 +47,12 @@ export async function ask(url: string, options: Ask = {}): Promise<Answer> {
     method: options.method ?? "GET",
     headers: options.headers ?? {},
     body: options.body,
-    patienceMs: options.patienceMs ?? stallMs,
+    timeoutMs: options.timeoutMs ?? stallMs,
     signal: options.signal,
     mayBeInside: options.reach?.(url) ?? true,
   });
   if (response.statusCode >= 200 && response.statusCode < 300) return response;
-  const text = await textOf(response, url, 2 * (options.patienceMs || stallMs));
+  const text = await textOf(response, url, 2 * (options.timeoutMs || stallMs));
   const { code, message } = errorOf(text);
   throw new ServerError(url, response.statusCode, code, message ?? `HTTP ${response.statusCode}`);
 }
@@ -123,10 +123,7 @@ export async function askPieces(
   max: number,
   options: Ask = {},
 ): Promise<readonly Uint8Array[]> {
-  const stop = stopWithin(
-    options.deadlineMs ?? 2 * (options.patienceMs ?? stallMs),
-    options.signal,
-  );
+  const stop = stopWithin(options.deadlineMs ?? 2 * (options.timeoutMs ?? stallMs), options.signal);
   try {
     const { body } = await ask(url, { ...options, signal: stop.signal });
     return await piecesOf(paced(body, options), max, url);
@@ -329,9 +326,9 @@ export async function* askBulk(
   base: string,
   kind: "blobs" | "nodes",
   digests: ReadonlySet<Digest>,
-  options: Pick<Ask, "patienceMs" | "deadlineMs" | "pace" | "signal" | "reach"> = {},
+  options: Pick<Ask, "timeoutMs" | "deadlineMs" | "pace" | "signal" | "reach"> = {},
 ): AsyncGenerator<BulkItem> {
-  const { patienceMs = stallMs, deadlineMs = 8 * stallMs, reach } = options;
+  const { timeoutMs = stallMs, deadlineMs = 8 * stallMs, reach } = options;
   const url = `${base}/.smalti/v1/${kind}`;
   const stop = stopWithin(deadlineMs, options.signal);
   try {
@@ -339,7 +336,7 @@ export async function* askBulk(
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ digests: [...digests] }),
-      ...{ patienceMs, reach },
+      ...{ timeoutMs, reach },
       signal: stop.signal,
     });
     yield* askedOnly(

@@ -185,7 +185,7 @@ export class JointKeys {
   }
 
   /** Does what is due by the time. Called after all messages of a batch. */
-  goOn(): void {
+  advance(): void {
     const { jointKeys, signings } = this.#ledger.state;
     for (const [name, key] of jointKeys) {
       // Its owner dealt it to writers that are no longer there.

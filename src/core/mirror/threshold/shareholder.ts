@@ -214,7 +214,7 @@ export class JointHolder {
   #isDue(what: string): boolean {
     const seenMs = this.#seen.get(what) ?? this.#nowMs;
     this.#seen.set(what, seenMs);
-    const isDue = this.#nowMs >= seenMs + patienceMs || this.#nowMs === Number.POSITIVE_INFINITY;
+    const isDue = this.#nowMs >= seenMs + timeoutMs || this.#nowMs === Number.POSITIVE_INFINITY;
     this.#isPatient ||= !isDue;
     return isDue;
   }
@@ -248,7 +248,7 @@ export class JointHolder {
 }
 
 /** Time for an attempt until a writer takes part in the next one, and until it forgets both, milliseconds. */
-const [patienceMs, forgottenMs] = [100, 60_000];
+const [timeoutMs, forgottenMs] = [100, 60_000];
 /** New words in one look. */
 const newWordsMax = 2;
 /** Time after which it asks in other words, milliseconds. */

@@ -8,7 +8,7 @@ import type { Trust } from "../../../../core/proof/index.ts";
 import { askBytes, askMany, InOrder } from "../../../shared/http/index.ts";
 
 /** Milliseconds to wait for a server's report. */
-const patienceMs = 5000;
+const timeoutMs = 5000;
 
 /** What the writers found when they audited the mirrors. */
 export interface DurabilityReport {
@@ -30,7 +30,7 @@ export async function askDurability(
       choice: new InOrder([...(servers.includes(own) ? [own] : []), ...servers]),
       ask: async (server, { signal }) => {
         const url = `${server}/.smalti/v1/audits/${key}`;
-        const wire = await askBytes(url, limits.auditReportBytesMax, { patienceMs, signal });
+        const wire = await askBytes(url, limits.auditReportBytesMax, { timeoutMs, signal });
         const report = readReport(wire, { group, verifier });
         if (report.ok && report.value.by === key) return report.value;
         throw new CodedError("WRONG_ANSWER", "this is not the report of that writer");

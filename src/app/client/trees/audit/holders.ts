@@ -14,7 +14,7 @@ export interface HeldFile {
 }
 
 /** Time for one byte, milliseconds. */
-const patienceMs = 5000;
+const timeoutMs = 5000;
 /** Errors which say that content is not on the disk. Bound: constant: two codes. */
 const lossCodes: ReadonlySet<string> = new Set(["BLOB_MISSING", "BLOB_CORRUPT"]);
 
@@ -78,7 +78,7 @@ async function drawFile(
 async function hasByte(url: string, size: number): Promise<boolean | undefined> {
   const at = size === 0 ? 0 : randomInt(Math.min(size, 2 ** 47));
   const headers: Record<string, string> = size === 0 ? {} : { range: `bytes=${at}-${at}` };
-  return askBytes(url, 1, { headers, patienceMs }).then(
+  return askBytes(url, 1, { headers, timeoutMs }).then(
     ({ length }) => length === Math.min(size, 1),
     // A busy server, or one that is behind, may have it.
     (error: unknown) =>

@@ -8,7 +8,7 @@ import type { Plan } from "./plan.ts";
 /** Smaller files are fetched quickly enough after the order, bytes. */
 const earlyBytesLeast = 4 * 1024 * 1024;
 /** How long a writer may take for one file, milliseconds. */
-const patienceMs = 600_000;
+const timeoutMs = 600_000;
 
 /**
  * Has other writers fetch the large files that one writer has received, while the upload goes on. It only saves time:
@@ -56,7 +56,7 @@ export class EarlyFetches {
     const fetches = async (writer: string): Promise<boolean> => {
       const request = { ...this.#record, atMs: Date.now(), digest, size, from };
       const { complete } = await askFields(`${writer}/.smalti/v1/fetches`, {
-        ...{ method: "POST", patienceMs, signal: this.#stop.signal },
+        ...{ method: "POST", timeoutMs, signal: this.#stop.signal },
         headers: { "content-type": "application/octet-stream" },
         body: signFetchRequest(request, this.#signer),
       });

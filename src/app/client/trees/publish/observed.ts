@@ -46,7 +46,7 @@ const answerSchema = v.variant("state", [
 /** Asks one writer. It counts as silent if it does not know the update, or if its answer is malformed. */
 async function askOne(writer: string, id: Digest): Promise<Witnessed> {
   const url = `${writer}/.smalti/v1/updates/${id}`;
-  const json = await askFields(url, { patienceMs: 5000 }).catch(() => undefined);
+  const json = await askFields(url, { timeoutMs: 5000 }).catch(() => undefined);
   const answer = v.safeParse(answerSchema, json);
   if (!answer.success) return { writer, state: "silent", detail: "" };
   if (answer.output.state !== "pending") return { writer, state: "done", detail: "" };
@@ -57,7 +57,7 @@ async function askOne(writer: string, id: Digest): Promise<Witnessed> {
 
 /**
  * Resolves when `believed` writers report that the order decided on the update. The receipt is the proof. Throws
- * {@link NotWitnessedError} after `patienceMs` in which too few writers could still see the content, because the others
+ * {@link NotWitnessedError} after `timeoutMs` in which too few writers could still see the content, because the others
  * refused or are silent. Throws NO_QUORUM if fewer than `believed` writers know the update: then it is not ordered.
  */
 export async function untilWitnessed(options: {
@@ -66,10 +66,10 @@ export async function untilWitnessed(options: {
   readonly observers: number;
   /** Number of writers of which at least one is honest. */
   readonly believed: number;
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   readonly onSeen?: ((rows: readonly Witnessed[]) => void) | undefined;
 }): Promise<void> {
-  const { writers, id, observers, believed, patienceMs, onSeen } = options;
+  const { writers, id, observers, believed, timeoutMs, onSeen } = options;
   const startedMs = performance.now();
   let hopefulMs = startedMs;
   for (;;) {
@@ -82,7 +82,7 @@ export async function untilWitnessed(options: {
     // Wait only while a writer looks and its result can matter, and never longer than `longestMs`.
     const isOpen = looking > 0 && looking + seen >= observers;
     if (isOpen && performance.now() < startedMs + longestMs) hopefulMs = performance.now();
-    if (performance.now() > hopefulMs + patienceMs) {
+    if (performance.now() > hopefulMs + timeoutMs) {
       if (writers.length - count("silent") >= believed)
         throw new NotWitnessedError(rows, observers);
       throw new CodedError("NO_QUORUM", `the update ${id} was not ordered`);

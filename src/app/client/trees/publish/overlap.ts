@@ -34,7 +34,7 @@ const chunkBounds = { least: 4096, most: 16 * 1024 * 1024 };
 export async function askSums(
   server: string,
   digest: Digest,
-  options: Pick<Ask, "patienceMs" | "signal" | "reach"> = {},
+  options: Pick<Ask, "timeoutMs" | "signal" | "reach"> = {},
 ): Promise<BlobSums | undefined> {
   return sumsOf(await askFields(`${server}/.smalti/v1/blobs/${digest}/sums`, options));
 }

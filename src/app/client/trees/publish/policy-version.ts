@@ -10,7 +10,7 @@ import { MirrorClient } from "../read/mirror-client.ts";
 import { NoHonestServerError } from "../read/server-pool.ts";
 
 /** Milliseconds for which no server may show the certified policy: another administrator may be changing it. */
-const patienceMs = 5000;
+const timeoutMs = 5000;
 const pauseMs = 100;
 
 const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
@@ -49,7 +49,7 @@ export async function certifiedPolicy(
   servers: readonly string[],
 ): Promise<Policy | undefined> {
   const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
-  for (const endMs = performance.now() + patienceMs; ; await sleep(pauseMs)) {
+  for (const endMs = performance.now() + timeoutMs; ; await sleep(pauseMs)) {
     const head = await headOf(client);
     if (head === undefined) return undefined;
     try {

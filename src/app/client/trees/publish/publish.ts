@@ -103,6 +103,8 @@ export async function publishChanges(options: {
   /** Whether to publish private keys that are meant to be public, such as test fixtures. Never the key of `signer`. */
   readonly allowPrivateKeys?: boolean;
   /** Milliseconds to go on waiting while too many writers refuse. Default: 30 s. */
+  readonly witnessTimeoutMs?: number;
+  /** @deprecated Use `witnessTimeoutMs`. */
   readonly witnessPatienceMs?: number;
   readonly onWitnessed?: (rows: readonly Witnessed[]) => void;
   readonly onProgress?: (progress: PublishProgress) => void;
@@ -137,9 +139,10 @@ export async function publishChanges(options: {
     const early = new EarlyFetches({ record: update.record, plan, signer, others });
     await upload.to(writer, { early, signal }).finally(() => early.stop());
     if (source !== undefined) {
-      const { witnessPatienceMs: patienceMs = 30_000, onWitnessed: onSeen } = options;
+      const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
+      const { onWitnessed: onSeen } = options;
       const about = { id, observers: source.observers, believed: believedOf(trust, writers) };
-      await untilWitnessed({ writers: options.writers, ...about, patienceMs, onSeen });
+      await untilWitnessed({ writers: options.writers, ...about, timeoutMs, onSeen });
     }
   }).catch(async (error: unknown) => {
     const changed = plan.changes.flatMap(({ path }) => options.local.get(path) ?? []);
@@ -291,7 +294,7 @@ async function receiptFrom(
 ): Promise<Pick<Published, "receipt" | "verified"> | number> {
   const { state, receipt, missingApprovals } = await askFields(
     `${server}/.smalti/v1/updates/${id}?wait=${waitS}`,
-    { patienceMs: (waitS + 10) * 1000, signal },
+    { timeoutMs: (waitS + 10) * 1000, signal },
   );
   if (state !== "settled")
     return state === "pending" && typeof missingApprovals === "number" ? missingApprovals : 0;

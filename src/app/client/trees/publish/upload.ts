@@ -93,7 +93,7 @@ export class Upload {
         method: "PUT",
         body: this.#changes,
         headers: stream,
-        patienceMs: settleMs,
+        timeoutMs: settleMs,
         signal,
       });
     }
@@ -148,7 +148,7 @@ export class Upload {
         method: "POST",
         body,
         headers,
-        patienceMs: settleMs,
+        timeoutMs: settleMs,
         signal,
       });
       // Only after a success: after a failure the buffer may still be in transit.
@@ -252,7 +252,7 @@ export class Upload {
       method: "PUT",
       body,
       headers,
-      patienceMs: settleMs,
+      timeoutMs: settleMs,
       signal,
     });
     drop(answer);

@@ -93,7 +93,7 @@ export async function answeringFirst(servers: readonly string[]): Promise<readon
   const { answers } = await askMany<string, void>({
     choice: new InOrder(servers, { atOnce: servers.length }),
     ask: (server, { signal }) => ping(server, signal),
-    patienceMs: pingMs,
+    timeoutMs: pingMs,
     graceMs: ({ size }) => (size < quorumOf(servers.length) ? graceMs.one : graceMs.quorum),
   });
   return [
@@ -104,7 +104,7 @@ export async function answeringFirst(servers: readonly string[]): Promise<readon
 
 /** Resolves if the server answers at all; an HTTP error counts as an answer. */
 async function ping(server: string, signal: AbortSignal): Promise<void> {
-  const options = { patienceMs: pingMs, signal };
+  const options = { timeoutMs: pingMs, signal };
   try {
     await askBytes(`${server}/.smalti/head`, limits.requestBytesMax, options);
   } catch (error) {

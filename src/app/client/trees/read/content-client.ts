@@ -65,9 +65,7 @@ export class ContentClient {
       `the chunks of ${file.digest.slice(0, 16)}…`,
       async (server) => {
         const url = `${server}/.smalti/v1/blobs/${file.digest}/chunks`;
-        const list = new Uint8Array(
-          await askBytes(url, bytes, { patienceMs: this.pool.patienceMs }),
-        );
+        const list = new Uint8Array(await askBytes(url, bytes, { timeoutMs: this.pool.timeoutMs }));
         if (list.length === bytes && chunksDigest(list) === file.chunks)
           return { ok: true, value: list };
         // The publisher chose the digest of the list. It may be wrong although the server is honest.
@@ -87,10 +85,10 @@ export class ContentClient {
     return this.pool.first<Uint8Array>(`a part of ${file.digest.slice(0, 16)}…`, async (server) => {
       const url = `${server}/.smalti/blob/sha256/${file.digest}`;
       const headers = { range: `bytes=${start}-${end - 1}` };
-      const { patienceMs } = this.pool;
+      const { timeoutMs } = this.pool;
       const pace = this.pool.firstTryOf(server);
       const deadlineMs = this.pool.msFor(end - start);
-      const bytes = await askBytes(url, end - start, { headers, patienceMs, deadlineMs, pace });
+      const bytes = await askBytes(url, end - start, { headers, timeoutMs, deadlineMs, pace });
       if (bytes.length < end - start)
         throw new ServerError(url, 200, "CUT_SHORT", `only ${bytes.length} bytes came`);
       if (areChunks(bytes, list.subarray(32 * first))) return { ok: true, value: bytes };
@@ -122,7 +120,7 @@ export class ContentClient {
   small(digest: Digest, url: string): Promise<Uint8Array> {
     const get = async (server: string): Promise<Result<Uint8Array>> => {
       const bytes = await askBytes(`${server}${url}`, limits.blobChunkBytes, {
-        patienceMs: this.pool.patienceMs,
+        timeoutMs: this.pool.timeoutMs,
         deadlineMs: this.pool.msFor(limits.blobChunkBytes),
       });
       return isBlob(bytes, digest)

@@ -49,15 +49,15 @@ async function someFrom(
   server: string,
   { kind, digests }: Wanted,
 ): Promise<Result<ReadonlyMap<Digest, BulkItem>>> {
-  const { patienceMs } = pool;
+  const { timeoutMs } = pool;
   // At least one item must fit.
-  const deadlineMs = patienceMs + pool.msFor(limits.packedBlobBytesMax);
+  const deadlineMs = timeoutMs + pool.msFor(limits.packedBlobBytesMax);
   const { name, isRight } = kinds[kind];
   const got = new Map<Digest, BulkItem>();
   let bytes = 0;
   try {
     for await (const item of askBulk(server, kind, digests, {
-      patienceMs,
+      timeoutMs,
       deadlineMs,
       pace: pool.firstTryOf(server),
     })) {

@@ -72,7 +72,7 @@ function graceFor(firstMs: number, { least, most, times }: (typeof grace)["first
 const dayS = 86_400;
 
 interface SmallAsk {
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
 
@@ -125,8 +125,8 @@ export class MirrorClient extends ContentClient {
     what: string,
     attempt: (server: string, options: SmallAsk) => Promise<Result<T>>,
   ): Promise<T> {
-    const { patienceMs } = this.pool;
-    return this.pool.first(what, (server, signal) => attempt(server, { patienceMs, signal }), {
+    const { timeoutMs } = this.pool;
+    return this.pool.first(what, (server, signal) => attempt(server, { timeoutMs, signal }), {
       hedgeMs: smallHedgeMs,
     });
   }
@@ -219,8 +219,8 @@ export class MirrorClient extends ContentClient {
   }
 
   async #headOf(server: string, signal: AbortSignal): Promise<Shown> {
-    const patienceMs = this.pool.patienceMs / 3;
-    const json = await askFields(`${server}/.smalti/head`, { patienceMs, signal });
+    const timeoutMs = this.pool.timeoutMs / 3;
+    const json = await askFields(`${server}/.smalti/head`, { timeoutMs, signal });
     const verified = await verifyAcrossEpochs(this.#trust, server, () =>
       verifyHead(this.#trust, json),
     );

@@ -59,6 +59,8 @@ export interface PoolOptions {
   readonly servers: readonly string[];
   readonly onLie?: (lie: Lie) => void;
   /** Milliseconds without a byte after which a request is given up. */
+  readonly timeoutMs?: number;
+  /** @deprecated Use `timeoutMs`. */
   readonly patienceMs?: number;
 }
 
@@ -66,7 +68,7 @@ export interface PoolOptions {
 export class ServerPool {
   /** Bound: the configured servers; constant. */
   readonly servers: readonly string[];
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   /** Bound: the newest `liesKept` (256). */
   readonly lies: Lie[] = [];
   readonly #onLie: (lie: Lie) => void;
@@ -81,9 +83,9 @@ export class ServerPool {
   /** Index in {@link paces}, and the time until which it counts. */
   #patience = { step: 0, untilMs: 0 };
 
-  constructor({ servers, onLie, patienceMs }: PoolOptions) {
+  constructor({ servers, onLie, timeoutMs, patienceMs }: PoolOptions) {
     this.servers = servers.map((server) => server.replace(/\/+$/, ""));
-    this.patienceMs = patienceMs ?? stallMs;
+    this.timeoutMs = timeoutMs ?? patienceMs ?? stallMs;
     this.#onLie = onLie ?? (() => undefined);
   }
 
@@ -137,9 +139,14 @@ export class ServerPool {
     return isWorthIt && !this.#lagged.has(server) ? firstTry : undefined;
   }
 
+  /** @deprecated Use `timeoutMs`. */
+  get patienceMs(): number {
+    return this.timeoutMs;
+  }
+
   /** Milliseconds that a server may take for an answer of this length. */
   msFor(bytes: number): number {
-    return this.patienceMs + Math.ceil(bytes / this.pace);
+    return this.timeoutMs + Math.ceil(bytes / this.pace);
   }
 
   /** Whether the server lied, or failed recently. */

@@ -44,7 +44,7 @@ export interface ClockReading {
 
 const answerBytesMax = 4096;
 /** Time in which one writer must answer, milliseconds. All together may take three seconds, or half as long each. */
-const [patienceMs, togetherMs] = [700, 3000];
+const [timeoutMs, togetherMs] = [700, 3000];
 
 /** A valid answer: what it says of the true time, and how to show it to others. */
 interface Heard {
@@ -75,7 +75,7 @@ export async function readClocks(trust: Trust): Promise<ClockReading> {
   const { writers, quorum, faults } = trust.network;
   const clocks: HostClock[] = [];
   const heard: Heard[] = [];
-  const deadline = AbortSignal.timeout(Math.max(togetherMs, (writers.length * patienceMs) / 2));
+  const deadline = AbortSignal.timeout(Math.max(togetherMs, (writers.length * timeoutMs) / 2));
   for (const writer of shuffled(writers)) {
     if (deadline.aborted) break;
     const { clock, ...of } = await readOne(writer, heard.at(-1)?.answer, { ...trust, deadline });
@@ -123,7 +123,7 @@ async function readOne(
 
 function ask(http: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
   return askBytes(`${http}/.smalti/v1/time`, answerBytesMax, {
-    ...{ method: "POST", body, signal, patienceMs },
+    ...{ method: "POST", body, signal, timeoutMs },
     headers: { "content-type": "application/octet-stream" },
   });
 }

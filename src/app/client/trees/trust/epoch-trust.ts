@@ -55,7 +55,7 @@ export class EpochTrust implements Trust {
    */
   async advance(
     server: string,
-    options: { readonly patienceMs?: number; readonly signal?: AbortSignal } = {},
+    options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
   ): Promise<boolean> {
     const { epoch } = this.#network;
     const found = await hopsFrom(server, this, options);

@@ -20,13 +20,13 @@ const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
 export async function hopsFrom(
   server: string,
   trust: Trust,
-  options: Pick<Ask, "patienceMs" | "signal" | "reach"> = {},
+  options: Pick<Ask, "timeoutMs" | "signal" | "reach"> = {},
 ): Promise<readonly FoundHop[]> {
   const found: FoundHop[] = [];
   let { network } = trust;
   for (;;) {
     const url = `${server}/.smalti/epochs?group=${network.group}&from=${network.epoch}`;
-    const answer = await askBytes(url, limits.syncBytesMax, { patienceMs: 5000, ...options });
+    const answer = await askBytes(url, limits.syncBytesMax, { timeoutMs: 5000, ...options });
     const wires = read(answer, hopsShape, "hops");
     const before = found.length;
     for (const wire of wires.ok ? wires.value : []) {

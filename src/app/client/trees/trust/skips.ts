@@ -44,7 +44,7 @@ async function fetchPage(
   server: string,
   { trust, from, signal }: SkipQuery,
 ): Promise<readonly ProvenSkip[] | undefined> {
-  const options = { patienceMs: responseTimeoutMs, ...(signal === undefined ? {} : { signal }) };
+  const options = { timeoutMs: responseTimeoutMs, ...(signal === undefined ? {} : { signal }) };
   const url = `${server}/.smalti/v1/skips?from=${from}`;
   const page = await askFields(url, { ...options, deadlineMs: responseTimeoutMs });
   let proven = verifySkips(trust, page, from);

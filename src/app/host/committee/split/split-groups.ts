@@ -6,7 +6,7 @@ import { askFields, type Reach, rowsOf } from "../../../shared/http/index.ts";
 
 /** Founding documents that are read from one answer. The others are ignored. */
 const documentsMax = 16;
-const patienceMs = 2000;
+const timeoutMs = 2000;
 
 /**
  * Asks a host, which need not be honest, for the groups that split from a network. Returns those whose founding
@@ -23,7 +23,7 @@ export async function groupsAt(
 ): Promise<readonly SplitGroup[]> {
   const url = `${http}/.smalti/splits.json`;
   const { reach, signal } = by;
-  const asked = { patienceMs, reach, ...(signal === undefined ? {} : { signal }) };
+  const asked = { timeoutMs, reach, ...(signal === undefined ? {} : { signal }) };
   const report = await askFields(url, asked).catch(() => undefined);
   return rowsOf(report?.["groups"], documentsMax).flatMap(({ wire }) => {
     const document = typeof wire === "string" ? fromBase64(wire) : undefined;
