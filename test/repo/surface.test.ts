@@ -13,6 +13,7 @@ import { formatGenesis } from "../../src/app/shared/genesis/index.ts";
 import { exitCodeOf } from "../../src/cli/lib/output.ts";
 import { verbModules } from "../../src/cli/verbs.ts";
 import { createKeyFile } from "../../src/io/files/index.ts";
+import { jsonOutputSurface } from "../support/json-surface.ts";
 import { librarySurface } from "../support/library-surface.ts";
 import { castOf } from "../support/mirror/evidence-cast.ts";
 import {
@@ -124,6 +125,7 @@ test("everything that programs use of a release is still there (surface.txt)", a
     ...(await routes()),
     ...(await files()),
     ...(await metrics()),
+    ...jsonOutputSurface(root),
   };
   const before = readFileSync(record, "utf8");
   const { broken, updated } = compareSurface(before, present);
