@@ -139,3 +139,12 @@ export interface MissingChanges {
   readonly changes: ChangesRef;
   readonly update: Digest;
 }
+
+/**
+ * Execution as a generator. It yields either the work done since the last yield, or a change list that the view must have
+ * before execution resumes.
+ */
+export type Executing<T> = Generator<number | MissingChanges, T, undefined>;
+
+/** The work of one execution unit, in steps or at once. */
+export type UnitWork = (() => Executing<void>) | (() => void);

@@ -1,6 +1,6 @@
 import { assert, hasRule } from "../base/index.ts";
-import { type Executing, Execution } from "./execute.ts";
-import type { Executed, MirrorConfig, MirrorView, OrderedBatch } from "./execution.ts";
+import { Execution } from "./execute.ts";
+import type { Executed, Executing, MirrorConfig, MirrorView, OrderedBatch } from "./execution.ts";
 import { SkipSet } from "./skip-set.ts";
 import type { ExecutionUnit } from "./skips.ts";
 import type { MirrorState } from "./state.ts";

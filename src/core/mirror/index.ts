@@ -29,9 +29,9 @@ export {
   signDealt,
   signShown,
 } from "./embargo/share-message.ts";
-export type { Executing } from "./execute.ts";
 export type {
   Executed,
+  Executing,
   MirrorConfig,
   MirrorEvent,
   MirrorView,

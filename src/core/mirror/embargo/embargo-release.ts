@@ -1,0 +1,87 @@
+import { type Digest, defined, type PublicKey } from "../../base/index.ts";
+import type { Executing, MirrorConfig } from "../execution.ts";
+import type { Ledger } from "../ledger.ts";
+import type { PendingUpdate } from "../state.ts";
+import { unsealedTreeName } from "../tree/path.ts";
+import type { PendingUpdates } from "../update/pending-updates.ts";
+import { mayWrite } from "../update/policy.ts";
+import type { SignedUpdate } from "../update/update.ts";
+import { isReleased } from "./embargo-terms.ts";
+import type { Embargoes, Released } from "./embargoes.ts";
+
+interface EmbargoReleaseDeps {
+  readonly ledger: Ledger;
+  readonly config: MirrorConfig;
+  readonly pending: PendingUpdates;
+  readonly embargoes: Embargoes;
+  readonly publishIfReady: (pending: PendingUpdate) => Executing<void>;
+}
+
+/** Turns the decrypted updates of an ended embargo into pending updates, one at a time, and publishes them. */
+export class EmbargoRelease {
+  readonly #deps: EmbargoReleaseDeps;
+
+  constructor(deps: EmbargoReleaseDeps) {
+    this.#deps = deps;
+  }
+
+  /** Releases the next update of each decrypted embargo whose previous update is no longer pending. */
+  releaseNext(): void {
+    const { embargoes, pending } = this.#deps;
+    for (const released of embargoes.open((id) => pending.has(id))) this.#release(released);
+  }
+
+  #release({ embargo, updates, approvedBy }: Released): void {
+    const { ledger, embargoes, pending } = this.#deps;
+    for (const wire of updates) {
+      const update = pending.verify(wire);
+      if (!update.ok || !this.#isReleasable(update.value, embargo))
+        return embargoes.spoiled(embargo);
+      if (pending.isKnown(update.value.id)) continue;
+      embargoes.release(embargo, update.value.id);
+      pending.add(update.value, { heldBy: [], approvedBy });
+      ledger.events.push({ type: "accepted", update: update.value, author: undefined });
+      return;
+    }
+    embargoes.release(embargo, undefined);
+  }
+
+  /** An embargo may release only updates of its own publisher, for its sealed tree or for the tree that this one targets. */
+  #isReleasable({ record }: SignedUpdate, embargo: Digest): boolean {
+    const { tree, publisher } = defined(
+      this.#deps.ledger.state.embargoes.get(embargo),
+      "an embargo that releases something",
+    );
+    const isForTree = record.tree === tree || record.tree === unsealedTreeName(tree);
+    return isForTree && record.publisher === publisher && isReleased(record);
+  }
+
+  /** Retries released updates that exceeded an earlier commit's budget, or whose publisher lacked permission. */
+  *publishReleased(): Executing<void> {
+    const { ledger, config, pending, publishIfReady } = this.#deps;
+    for (const embargo of ledger.state.embargoes.values()) {
+      const { policy, tsMs } = ledger.state;
+      const update = embargo.awaited && pending.get(embargo.awaited);
+      if (!update || update.heldBy.size < config.heldQuorum) continue;
+      if (!mayWrite(policy, embargo, tsMs)) continue;
+      yield* pending.runUnit(update, () => publishIfReady(update));
+    }
+  }
+
+  /**
+   * Begins, reschedules or withdraws the embargo on the tree of a published update. A withdrawal refuses the update that
+   * the embargo had already released.
+   */
+  onPublished(
+    update: SignedUpdate,
+    {
+      approvedBy,
+      treeExists,
+    }: { readonly approvedBy: Iterable<PublicKey>; readonly treeExists: boolean },
+  ): void {
+    const { embargoes, pending } = this.#deps;
+    const releasedId = embargoes.published(update, { approvedBy, isThere: treeExists });
+    const withdrawn = releasedId && pending.get(releasedId);
+    if (withdrawn) pending.finish(pending.decode(withdrawn), "refused");
+  }
+}

@@ -1,0 +1,158 @@
+import { type Author, type Digest, defined } from "../../base/index.ts";
+import { encode } from "../../codec/index.ts";
+import type { Executing, MirrorConfig, OrderedMessage } from "../execution.ts";
+import type { Ledger } from "../ledger.ts";
+import { type PendingUpdate, waitedMs } from "../state.ts";
+import type { ChangeList } from "../tree/changes.ts";
+import type { PendingUpdates } from "../update/pending-updates.ts";
+import type { Policy } from "../update/policy.ts";
+import { type SignedUpdate, signedIn, updateOf } from "../update/update.ts";
+import type { JointKeys } from "./dkg.ts";
+import { isJointKey, isOwnConflict, rulesInForce, unsignedUntil } from "./signature-wait.ts";
+import type { SignedTogether } from "./signings.ts";
+
+interface SignatureGateDeps {
+  readonly ledger: Ledger;
+  readonly config: MirrorConfig;
+  readonly pending: PendingUpdates;
+  readonly keys: JointKeys;
+  readonly publish: (update: SignedUpdate) => Executing<void>;
+  /** Returns what an update changes; `undefined` if it was refused or must wait. */
+  readonly allowedChanges: (update: SignedUpdate) => Executing<ChangeList | undefined>;
+}
+
+/**
+ * Holds back updates whose files a threshold key must sign. The writers then sign a second update, the signature update,
+ * which has the original changes and the signature files. Both updates are published at one height.
+ */
+export class SignatureGate {
+  readonly #deps: SignatureGateDeps;
+  readonly #policyBeforeBatch: Policy;
+
+  constructor(deps: SignatureGateDeps) {
+    this.#deps = deps;
+    this.#policyBeforeBatch = deps.ledger.state.policy;
+  }
+
+  /** Whether an update is already known to wait for signatures. */
+  isWaiting(id: Digest): boolean {
+    const { unsignedMs } = this.#deps.pending.get(id) ?? {};
+    return unsignedMs === 0 || (unsignedMs ?? 0) > this.#deps.ledger.state.tsMs;
+  }
+
+  /** Makes an update wait if a signing rule covers a file that it changes, and it has not waited yet. Returns true if so. */
+  *beginWait({ id, record }: SignedUpdate, changes: ChangeList): Executing<boolean> {
+    const { ledger, pending } = this.#deps;
+    const update = defined(pending.get(id), "only a pending update is published");
+    if (isJointKey(ledger.state, record.publisher) || update.unsignedMs !== undefined) return false;
+    const unsignedMs = yield* unsignedUntil(ledger.state, changes);
+    if (unsignedMs === undefined) return false;
+    pending.set({ ...update, unsignedMs });
+    return true;
+  }
+
+  /** For a signature update, returns the pending update whose files it signs. */
+  signedBy({ record }: SignedUpdate): SignedUpdate | undefined {
+    const { ledger, pending } = this.#deps;
+    const id = isJointKey(ledger.state, record.publisher) ? signedIn(record) : undefined;
+    const original = id && pending.get(id);
+    return original ? pending.decode(original) : undefined;
+  }
+
+  /**
+   * If a signature update conflicts, fails the original update too. The original instead waits for new signatures if only
+   * the writers' own changes conflict.
+   */
+  *onConflict(
+    update: SignedUpdate,
+    changes: ChangeList,
+    conflicts: readonly string[],
+  ): Executing<void> {
+    const { pending } = this.#deps;
+    const original = this.signedBy(update);
+    if (original === undefined) return;
+    const requested = yield* (yield* pending.loadChanges(original)).read();
+    if (
+      requested.ok &&
+      (yield* isOwnConflict(conflicts, { signed: changes, asked: requested.value }))
+    )
+      return;
+    pending.finish(original, "conflict", { conflicts });
+  }
+
+  /** Executes a DKG or signing message, and publishes the signature update that it completes, if any. */
+  *onMessage(message: OrderedMessage): Executing<void> {
+    const { ledger, config, keys } = this.#deps;
+    // Releases without threshold keys ignore the message with this code.
+    if (!config.hasJointKeys(ledger.state)) return ledger.ignore("UNKNOWN_MESSAGE", message.author);
+    const signed = yield* keys.onWord(message);
+    if (signed !== undefined) yield* this.#publishSigned(signed, message.author);
+  }
+
+  /** The signers store all of the update's content, so they count as its availability votes. */
+  *#publishSigned({ body, signature, signers }: SignedTogether, author: Author): Executing<void> {
+    const { ledger, pending, keys, publish } = this.#deps;
+    const update = pending.verify(encode([body, signature]));
+    if (!update.ok) return ledger.ignore(update.error.code, author);
+    const { id, record } = update.value;
+    if (pending.isKnown(id)) return ledger.ignore("DUPLICATE_UPDATE", author);
+    const originalId = signedIn(record);
+    // The original update may have expired meanwhile, or its publisher may have lost permission.
+    if (originalId !== undefined && !(yield* this.#isStillPublishable(originalId))) {
+      keys.forgetSigned(body);
+      return ledger.ignore("NOT_PENDING", author);
+    }
+    const added = pending.add(update.value, { heldBy: signers, approvedBy: [record.publisher] });
+    yield* pending.runUnit(added, () => publish(update.value));
+    // It is still pending if it exceeded this commit's budget. The writers will sign it again.
+    if (pending.discard(id)) keys.forgetSigned(body);
+  }
+
+  /** Also refuses the update if its publisher has lost permission. */
+  *#isStillPublishable(id: Digest): Executing<boolean> {
+    const { pending, allowedChanges } = this.#deps;
+    const original = pending.get(id);
+    if (original === undefined) return false;
+    const update = pending.decode(original);
+    return pending.isReady(update, original) && (yield* allowedChanges(update)) !== undefined;
+  }
+
+  /** Publishes the updates that no longer need signatures, or whose wait has timed out. */
+  *publishUnsigned(): Executing<void> {
+    const { pending } = this.#deps;
+    for (const update of [...pending.all.values()]) {
+      const { unsignedMs } = update;
+      if (unsignedMs === undefined) continue;
+      yield 1;
+      yield* pending.runUnit(update, () => this.#publishIfWaitEnded(update, unsignedMs));
+    }
+  }
+
+  *#publishIfWaitEnded(update: PendingUpdate, untilMs: number): Executing<void> {
+    const { pending, publish } = this.#deps;
+    const record = defined(updateOf(update.wire), "a pending update can be read");
+    const unsignedMs = yield* this.#remainingWait({ id: update.id, record }, untilMs);
+    if (unsignedMs === untilMs) return;
+    // Once the wait has ended, no later rule starts it again.
+    pending.set({ ...update, unsignedMs: unsignedMs ?? waitedMs });
+    if (unsignedMs === undefined && pending.isReady({ record }, update))
+      yield* publish(pending.decode(update));
+  }
+
+  /** Applies the current time and signing rules to a wait. Returns `undefined` if it has ended. */
+  *#remainingWait(
+    update: Pick<SignedUpdate, "id" | "record">,
+    unsignedMs: number,
+  ): Executing<number | undefined> {
+    const { ledger, pending } = this.#deps;
+    const { tsMs, policy } = ledger.state;
+    const isTime = unsignedMs > 0 && unsignedMs <= tsMs;
+    if (isTime || rulesInForce(ledger.state, update.record.tree).length === 0) return undefined;
+    if (policy === this.#policyBeforeBatch) return unsignedMs;
+    const changes = yield* (yield* pending.loadChanges(update)).read();
+    if (!changes.ok) return unsignedMs;
+    const untilMs = yield* unsignedUntil(ledger.state, changes.value);
+    // A change to other rules must not postpone the deadline.
+    return untilMs && unsignedMs ? Math.min(untilMs, unsignedMs) : untilMs;
+  }
+}

@@ -1,0 +1,223 @@
+import {
+  type Author,
+  assert,
+  type Digest,
+  defined,
+  Height,
+  limits,
+  type PublicKey,
+  type Result,
+} from "../../base/index.ts";
+import type { Executing, MirrorConfig, MirrorView, UnitWork } from "../execution.ts";
+import { stateKeys } from "../keys.ts";
+import type { OutcomeCode } from "../leaves.ts";
+import type { Ledger } from "../ledger.ts";
+import { encodeOutcome } from "../records.ts";
+import { hourOf, type PendingUpdate } from "../state.ts";
+import type { EncodedChanges } from "../tree/encoded-changes.ts";
+import { roomFor } from "./pending.ts";
+import { makeRoomFor, missingApprovals, quotaOf } from "./policy.ts";
+import { readUpdate, type SignedUpdate, type UpdateRecord, updateOf } from "./update.ts";
+
+interface PendingUpdatesDeps {
+  readonly ledger: Ledger;
+  readonly config: MirrorConfig;
+  readonly view: MirrorView;
+  /** Opens the execution unit of an update. Returns false if this attempt skips it. */
+  readonly enterUnit: (update: PendingUpdate) => boolean;
+  readonly leaveUnit: () => void;
+}
+
+interface FinishOptions {
+  readonly conflicts?: readonly string[];
+  /** The update is published at the height that the next published update creates. */
+  readonly sharesNextHeight?: boolean;
+}
+
+/** The updates that are accepted and have no outcome yet, during one batch: admission, quotas, expiry and outcomes. */
+export class PendingUpdates {
+  readonly #deps: PendingUpdatesDeps;
+  /** A copy of the state's `pending`. Bound: `pendingUpdatesMax`, plus one released update per embargo. */
+  readonly #updates: Map<Digest, PendingUpdate>;
+  /** A copy of this hour's quota usage, made when the batch first accepts an update. Bound: one count per publisher. */
+  #quotaUsage: Map<PublicKey, number> | undefined;
+
+  constructor(deps: PendingUpdatesDeps) {
+    this.#deps = deps;
+    this.#updates = new Map(deps.ledger.state.pending);
+  }
+
+  /** In the order of acceptance. */
+  get all(): ReadonlyMap<Digest, PendingUpdate> {
+    return this.#updates;
+  }
+
+  get(id: Digest): PendingUpdate | undefined {
+    return this.#updates.get(id);
+  }
+
+  has(id: Digest): boolean {
+    return this.#updates.has(id);
+  }
+
+  /** Replaces a pending update. It keeps its position in the order of acceptance. */
+  set(pending: PendingUpdate): void {
+    this.#updates.set(pending.id, pending);
+  }
+
+  /** Removes an update without an outcome, so that it can be submitted again. Returns false if it was not pending. */
+  discard(id: Digest): boolean {
+    return this.#updates.delete(id);
+  }
+
+  assertBounded(): void {
+    assert(
+      this.#updates.size <= limits.pendingUpdatesMax + limits.embargoesMax,
+      "pending updates are bounded",
+    );
+  }
+
+  /** Whether an update is pending or already has an outcome. */
+  isKnown(id: Digest): boolean {
+    return this.has(id) || this.#deps.ledger.get(stateKeys.update(id)) !== undefined;
+  }
+
+  /** Whether enough writers store an update's content and enough publishers have signed it. */
+  isReady({ record }: Pick<SignedUpdate, "record">, pending: PendingUpdate): boolean {
+    const { ledger, config } = this.#deps;
+    const observers = record.source?.observers ?? 0;
+    const isHeld = pending.heldBy.size >= Math.max(config.heldQuorum, observers);
+    const { policy, tsMs } = ledger.state;
+    return isHeld && missingApprovals(policy, pending, tsMs) === 0;
+  }
+
+  /** Reads a new update, and checks its signature and that it is for an accepted group. Faults: as `readUpdate`. */
+  verify(wire: Uint8Array): Result<SignedUpdate> {
+    const { ledger, config } = this.#deps;
+    return readUpdate(wire, new Set([...config.groups, ...ledger.state.origins]), config.verifier);
+  }
+
+  /** Returns the signed record of a pending update. */
+  decode(pending: PendingUpdate): SignedUpdate {
+    const update = readUpdate(pending.wire, undefined, this.#deps.config.verifier);
+    assert(update.ok, "a pending update was read before");
+    assert(update.value.id === pending.id, "a pending update keeps its identity");
+    return update.value;
+  }
+
+  /** Returns the change list of an update. Suspends execution until the view has it. */
+  *loadChanges({ id, record }: Pick<SignedUpdate, "id" | "record">): Executing<EncodedChanges> {
+    for (;;) {
+      const list = this.#deps.view.changes(record.changes.digest);
+      if (list !== undefined) return list;
+      yield { changes: record.changes, update: id };
+    }
+  }
+
+  /** Runs work that may finish an update, as an execution unit. If the unit is skipped, refuses the update instead. */
+  *runUnit(pending: PendingUpdate, work: UnitWork): Executing<void> {
+    if (this.#deps.enterUnit(pending)) yield* work() ?? [];
+    else if (this.has(pending.id)) this.#refuseSkipped(pending);
+    this.#deps.leaveUnit();
+  }
+
+  /** Leaves the tree name and source out of the log leaf: they may be what made execution throw. */
+  #refuseSkipped({ id, wire }: PendingUpdate): void {
+    const { source: _, ...record } = defined(updateOf(wire), "a pending update can be read");
+    this.finish({ id, wire, record: { ...record, tree: "" } }, "refused");
+  }
+
+  /** Accepts an update if capacity and its publisher's quota allow. The updates in `exempt` take no capacity. */
+  *accept(update: SignedUpdate, author: Author, exempt: ReadonlySet<Digest>): Executing<void> {
+    const { publisher } = update.record;
+    const counted = [...this.#updates.values()].filter(({ id }) => !exempt.has(id));
+    const room = roomFor(publisher, counted);
+    if (!room.isThere) return this.finish(update, "busy");
+    if (!this.#consumeQuota(update.record)) return this.finish(update, "over-quota");
+    const evicted = room.leaves;
+    if (evicted !== undefined)
+      yield* this.runUnit(evicted, () => this.finish(this.decode(evicted), "busy"));
+    this.add(update, { heldBy: [], approvedBy: [publisher] });
+    this.#deps.ledger.events.push({ type: "accepted", update, author });
+  }
+
+  /** Makes an update pending, without checking capacity or quota and without an event. */
+  add(
+    { id, wire, record }: SignedUpdate,
+    votes: { readonly heldBy: readonly Author[]; readonly approvedBy: readonly PublicKey[] },
+  ): PendingUpdate {
+    const pending = {
+      id,
+      publisher: record.publisher,
+      wire,
+      acceptedMs: this.#deps.ledger.state.tsMs,
+      heldBy: new Set(votes.heldBy),
+      approvedBy: new Set(votes.approvedBy),
+    };
+    this.#updates.set(id, pending);
+    return pending;
+  }
+
+  /**
+   * Charges an update to its publisher's hourly quota. Returns false if the quota is used up. An update with embargo terms
+   * costs a hundredth of the quota, because every host verifies its shares.
+   */
+  #consumeQuota({ publisher, embargo }: UpdateRecord): boolean {
+    const { ledger } = this.#deps;
+    const { taken, policy, tsMs } = ledger.state;
+    const hour = hourOf(tsMs);
+    this.#quotaUsage ??= new Map(taken.hour === hour ? taken.updates : []);
+    const quota = quotaOf(policy, publisher);
+    const before = this.#quotaUsage.get(publisher) ?? 0;
+    const count = before + (embargo === undefined ? 1 : Math.max(1, Math.ceil(quota / 100)));
+    if (count > quota) return false;
+    if (before === 0) makeRoomFor(this.#quotaUsage, policy);
+    this.#quotaUsage.set(publisher, count);
+    assert(this.#quotaUsage.size <= limits.publishersMax, "all counts fit into an encoded state");
+    ledger.state = { ...ledger.state, taken: { hour, updates: this.#quotaUsage } };
+    return true;
+  }
+
+  /** Refuses the updates that have been pending for too long, except those in `exempt`. */
+  *expire(exempt: ReadonlySet<Digest>): Executing<void> {
+    const cutoffMs = this.#deps.ledger.state.tsMs - limits.pendingUpdateMs;
+    for (const pending of [...this.#updates.values()]) {
+      if (pending.acceptedMs >= cutoffMs) return;
+      if (exempt.has(pending.id)) continue;
+      yield* this.runUnit(pending, () => this.finish(this.decode(pending), "expired"));
+    }
+  }
+
+  /** Records the outcome of an update in the transparency log and the store. Publishing raises the height. */
+  finish(
+    update: Pick<SignedUpdate, "id" | "wire" | "record">,
+    outcome: OutcomeCode,
+    { conflicts = [], sharesNextHeight = false }: FinishOptions = {},
+  ): undefined {
+    const { ledger } = this.#deps;
+    assert(conflicts.length === 0 || outcome === "conflict", "only a conflict names paths");
+    assert(!ledger.writes.has(stateKeys.update(update.id)), "an update finishes once");
+    const isPublished = outcome === "published";
+    const height = isPublished ? Height(ledger.state.height + 1) : Height(0);
+    const { publisher, tree, changes, source } = update.record;
+    this.#updates.delete(update.id);
+    const leaf = ledger.append({
+      kind: "update",
+      id: update.id,
+      publisher,
+      tree,
+      changes: changes.digest,
+      outcome,
+      height,
+      conflicts,
+      source: source === undefined ? "" : `${source.kind} ${source.url}`,
+    });
+    const record = { outcome, height, leaf, conflicts, wire: update.wire };
+    ledger.writes.set(stateKeys.update(update.id), encodeOutcome(record));
+    if (isPublished && !sharesNextHeight)
+      ledger.rise({ by: update.id, tree, changes: changes.digest, changesBytes: changes.bytes });
+    const isRaised = ledger.state.height === height;
+    assert(!isPublished || isRaised === !sharesNextHeight, "the new height is recorded");
+    ledger.events.push({ type: "finished", id: update.id, outcome, height });
+  }
+}
