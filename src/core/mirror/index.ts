@@ -89,7 +89,6 @@ export {
   hourOf,
   type MirrorState,
   type PendingUpdate,
-  waitedMs,
 } from "./state.ts";
 export {
   cutSnapshot,
@@ -134,6 +133,7 @@ export {
 } from "./threshold/share-keys.ts";
 export type { ShareKeys } from "./threshold/share-keys-codec.ts";
 export { JointHolder, signaturesFor, type Want } from "./threshold/shareholder.ts";
+export { isWaitingAt } from "./threshold/signature-wait.ts";
 export {
   isCovered,
   isSignature,

@@ -54,15 +54,31 @@ export interface PendingUpdate {
   readonly heldBy: ReadonlySet<Author>;
   /** The publishers that signed it, its own one first. */
   readonly approvedBy: ReadonlySet<PublicKey>;
-  /**
-   * Order time until which it waits for signatures by a joint key; `undefined` if it does not wait, 0 if for long,
-   * {@link waitedMs} if it did so for long enough.
-   */
-  readonly unsignedMs?: number | undefined;
+  /** Absent unless a signing rule has held the update back. */
+  readonly signatureWait?: SignatureWait | undefined;
 }
 
-/** An update has waited for signatures for long enough. */
-export const waitedMs = 1;
+/** How long a pending update waits for a threshold key to sign its files. */
+export type SignatureWait =
+  | { readonly kind: "indefinite" }
+  /** After this order time, in milliseconds, the update is published unsigned. */
+  | { readonly kind: "deadline"; readonly untilMs: number }
+  /** The deadline has passed, or no rule applies any more. The update never waits again. */
+  | { readonly kind: "ended" };
+
+/** A wait is encoded as its deadline, or as one of these numbers, which are below every deadline. */
+const signatureWaitCodes = { indefinite: 0, ended: 1 } as const;
+
+function signatureWaitValue(wait: SignatureWait): number {
+  return wait.kind === "deadline" ? wait.untilMs : signatureWaitCodes[wait.kind];
+}
+
+const signatureWaitShape: Shape<SignatureWait> = (value, what) => {
+  const number = natural()(value, what);
+  if (number === signatureWaitCodes.indefinite) return { kind: "indefinite" };
+  if (number === signatureWaitCodes.ended) return { kind: "ended" };
+  return { kind: "deadline", untilMs: number };
+};
 
 /** The replicated state between two commits: small, immutable, the same at every correct host. */
 export interface MirrorState {
@@ -222,14 +238,14 @@ export function encodeState(state: MirrorState): Uint8Array {
   assertReadable(state);
   const pending: Value[] = [];
   for (const one of state.pending.values()) {
-    const { id, publisher, wire, acceptedMs, heldBy, approvedBy, unsignedMs } = one;
+    const { id, publisher, wire, acceptedMs, heldBy, approvedBy, signatureWait } = one;
     assert(wire.length <= limits.messageBytesMax, "a decoder takes the update");
     assert(heldBy.size <= limits.committeeWritersMax, "each writer holds an update once");
     assert(approvedBy.values().next().value === publisher, "an update's publisher signs it first");
     assert(approvedBy.size <= limits.approversMax + 1, "signatures keep within their bound");
     const holders = [...heldBy].sort((a, b) => a - b);
     const others = [...approvedBy].slice(1).map(fromHex);
-    const waits = unsignedMs === undefined ? [] : [unsignedMs];
+    const waits = signatureWait === undefined ? [] : [signatureWaitValue(signatureWait)];
     const more = others.length + waits.length === 0 ? [] : [others, ...waits];
     pending.push([fromHex(id), fromHex(publisher), wire, acceptedMs, holders, ...more]);
   }
@@ -270,7 +286,7 @@ function later(state: MirrorState): readonly Value[] {
 }
 
 const pendingShape: Shape<PendingUpdate> = (value, what) => {
-  const [id, by, wire, acceptedMs, heldBy, others = [], unsignedMs] = fields(5, 2)(value, what);
+  const [id, by, wire, acceptedMs, heldBy, others = [], wait] = fields(5, 2)(value, what);
   const publisher = publicKey(by, `${what}.publisher`);
   return {
     id: digest(id, `${what}.id`),
@@ -282,7 +298,7 @@ const pendingShape: Shape<PendingUpdate> = (value, what) => {
       publisher,
       ...list(publicKey, limits.approversMax)(others, `${what}.approvedBy`),
     ]),
-    ...(unsignedMs === undefined ? {} : { unsignedMs: natural()(unsignedMs, what) }),
+    ...(wait === undefined ? {} : { signatureWait: signatureWaitShape(wait, what) }),
   };
 };
 

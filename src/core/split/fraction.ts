@@ -78,7 +78,7 @@ export function fractionState(
     members: network.writers.map(({ nodeKey }) => nodeKey),
   });
   const pending = new Map(
-    [...state.pending].map(([id, { unsignedMs: _, ...update }]) => [
+    [...state.pending].map(([id, { signatureWait: _, ...update }]) => [
       id,
       { ...update, heldBy: new Set<Author>() },
     ]),

@@ -107,7 +107,7 @@ test("a writer orders one batch for a release that does not appear, and one more
   };
   assert.equal(await ordersWith({}, [0, 0, 0, 0]), 1);
   assert.equal(await ordersWith({}, [0, 1, 1, 1]), 2);
-  assert.equal(await ordersWith({ unsignedMs: 0 }, [0, 1, 1, 1]), 0);
+  assert.equal(await ordersWith({ signatureWait: { kind: "indefinite" } }, [0, 1, 1, 1]), 0);
 });
 
 test("a message is submitted again only after a commit, or if submitting failed", () => {

@@ -1,5 +1,6 @@
 import {
   type Embargo,
+  isWaitingAt,
   type MirrorState,
   mayWrite,
   missingApprovals,
@@ -15,8 +16,7 @@ export function isReleaseReady(embargo: Embargo, state: MirrorState, quorum: num
   const release = phase === "open" && awaited !== undefined ? pending.get(awaited) : undefined;
   if (release === undefined || release.heldBy.size < quorum) return false;
   // Signatures are ordered messages themselves, and the signer orders the end of their timeout.
-  const { unsignedMs } = release;
-  if (unsignedMs === 0 || (unsignedMs ?? 0) > tsMs) return false;
+  if (isWaitingAt(release.signatureWait, tsMs)) return false;
   return mayWrite(policy, embargo, tsMs) && missingApprovals(policy, release, tsMs) === 0;
 }
 

@@ -10,7 +10,6 @@ import {
   type PendingUpdate,
   type UpdateRecord,
   updateOf,
-  waitedMs,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
@@ -158,10 +157,10 @@ export class WaitingDesk {
     return path === undefined ? { embargo } : { embargo, forbidden: `${record.tree}/${path}` };
   }
 
-  #unsigned({ id, unsignedMs }: PendingUpdate): Pick<WaitingUpdate, "unsigned"> {
-    if (unsignedMs === undefined || unsignedMs === waitedMs) return {};
+  #unsigned({ id, signatureWait }: PendingUpdate): Pick<WaitingUpdate, "unsigned"> {
+    if (signatureWait === undefined || signatureWait.kind === "ended") return {};
     const problem = this.#of.whyUnsigned(id);
-    const until = unsignedMs === 0 ? {} : { untilMs: unsignedMs };
+    const until = signatureWait.kind === "deadline" ? { untilMs: signatureWait.untilMs } : {};
     return { unsigned: { ...until, ...(problem === undefined ? {} : { problem }) } };
   }
 

@@ -16,7 +16,6 @@ import {
   signedSource,
   signingRules,
   updateOf,
-  waitedMs,
 } from "../../../core/mirror/index.ts";
 import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
@@ -120,8 +119,8 @@ export class SignedUpdates {
   }
 
   /** Whether an update waits for signatures, and its files are here and at a quorum. */
-  #isDue({ unsignedMs, heldBy }: PendingUpdate): boolean {
-    const isWaiting = unsignedMs !== undefined && unsignedMs !== waitedMs;
+  #isDue({ signatureWait, heldBy }: PendingUpdate): boolean {
+    const isWaiting = signatureWait !== undefined && signatureWait.kind !== "ended";
     // After the end of an epoch, the writers must say again that they hold it.
     const isHeld = heldBy.size >= this.#of.network.quorum;
     return isWaiting && isHeld && [...heldBy].some((author) => author === this.#self);

@@ -9,7 +9,6 @@ import {
   signaturesFor,
   signersOf,
   type Want,
-  waitedMs,
 } from "../../../core/mirror/index.ts";
 import { Limiter, RecentActions, type Service } from "../../shared/async/index.ts";
 import { askFields } from "../../shared/http/index.ts";
@@ -198,8 +197,8 @@ export class JointSigner implements Service, Signing {
   /** Time until a DKG session, or an update that waits for signatures, needs a batch, milliseconds. */
   #untilTimeMs(): number {
     const { pending } = this.#of.role.state;
-    const ends = [...pending.values()].flatMap(({ unsignedMs = 0 }) =>
-      unsignedMs > waitedMs ? [unsignedMs] : [],
+    const ends = [...pending.values()].flatMap(({ signatureWait }) =>
+      signatureWait?.kind === "deadline" ? [signatureWait.untilMs] : [],
     );
     return Math.min(...ends, this.#holder?.finishesAtMs ?? Infinity) - this.nowMs;
   }

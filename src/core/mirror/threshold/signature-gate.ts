@@ -2,13 +2,19 @@ import { type Author, type Digest, defined } from "../../base/index.ts";
 import { encode } from "../../codec/index.ts";
 import type { Executing, MirrorConfig, OrderedMessage } from "../execution.ts";
 import type { Ledger } from "../ledger.ts";
-import { type PendingUpdate, waitedMs } from "../state.ts";
+import type { PendingUpdate, SignatureWait } from "../state.ts";
 import type { ChangeList } from "../tree/changes.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import type { Policy } from "../update/policy.ts";
 import { type SignedUpdate, signedIn, updateOf } from "../update/update.ts";
 import type { JointKeys } from "./dkg.ts";
-import { isJointKey, isOwnConflict, rulesInForce, unsignedUntil } from "./signature-wait.ts";
+import {
+  isJointKey,
+  isOwnConflict,
+  isWaitingAt,
+  requiredWait,
+  rulesInForce,
+} from "./signature-wait.ts";
 import type { SignedTogether } from "./signings.ts";
 
 interface SignatureGateDeps {
@@ -36,18 +42,19 @@ export class SignatureGate {
 
   /** Whether an update is already known to wait for signatures. */
   isWaiting(id: Digest): boolean {
-    const { unsignedMs } = this.#deps.pending.get(id) ?? {};
-    return unsignedMs === 0 || (unsignedMs ?? 0) > this.#deps.ledger.state.tsMs;
+    const { ledger, pending } = this.#deps;
+    return isWaitingAt(pending.get(id)?.signatureWait, ledger.state.tsMs);
   }
 
   /** Makes an update wait if a signing rule covers a file that it changes, and it has not waited yet. Returns true if so. */
   *beginWait({ id, record }: SignedUpdate, changes: ChangeList): Executing<boolean> {
     const { ledger, pending } = this.#deps;
     const update = defined(pending.get(id), "only a pending update is published");
-    if (isJointKey(ledger.state, record.publisher) || update.unsignedMs !== undefined) return false;
-    const unsignedMs = yield* unsignedUntil(ledger.state, changes);
-    if (unsignedMs === undefined) return false;
-    pending.set({ ...update, unsignedMs });
+    if (isJointKey(ledger.state, record.publisher) || update.signatureWait !== undefined)
+      return false;
+    const signatureWait = yield* requiredWait(ledger.state, changes);
+    if (signatureWait === undefined) return false;
+    pending.set({ ...update, signatureWait });
     return true;
   }
 
@@ -121,38 +128,39 @@ export class SignatureGate {
   *publishUnsigned(): Executing<void> {
     const { pending } = this.#deps;
     for (const update of [...pending.all.values()]) {
-      const { unsignedMs } = update;
-      if (unsignedMs === undefined) continue;
+      const { signatureWait } = update;
+      if (signatureWait === undefined) continue;
       yield 1;
-      yield* pending.runUnit(update, () => this.#publishIfWaitEnded(update, unsignedMs));
+      yield* pending.runUnit(update, () => this.#publishIfWaitEnded(update, signatureWait));
     }
   }
 
-  *#publishIfWaitEnded(update: PendingUpdate, untilMs: number): Executing<void> {
+  *#publishIfWaitEnded(update: PendingUpdate, wait: SignatureWait): Executing<void> {
     const { pending, publish } = this.#deps;
     const record = defined(updateOf(update.wire), "a pending update can be read");
-    const unsignedMs = yield* this.#remainingWait({ id: update.id, record }, untilMs);
-    if (unsignedMs === untilMs) return;
-    // Once the wait has ended, no later rule starts it again.
-    pending.set({ ...update, unsignedMs: unsignedMs ?? waitedMs });
-    if (unsignedMs === undefined && pending.isReady({ record }, update))
+    const remaining = yield* this.#remainingWait({ id: update.id, record }, wait);
+    if (remaining === wait) return;
+    pending.set({ ...update, signatureWait: remaining ?? { kind: "ended" } });
+    if (remaining === undefined && pending.isReady({ record }, update))
       yield* publish(pending.decode(update));
   }
 
-  /** Applies the current time and signing rules to a wait. Returns `undefined` if it has ended. */
+  /** Applies the current time and signing rules. Returns `wait` itself if it is unchanged, and `undefined` if it is over. */
   *#remainingWait(
     update: Pick<SignedUpdate, "id" | "record">,
-    unsignedMs: number,
-  ): Executing<number | undefined> {
+    wait: SignatureWait,
+  ): Executing<SignatureWait | undefined> {
     const { ledger, pending } = this.#deps;
     const { tsMs, policy } = ledger.state;
-    const isTime = unsignedMs > 0 && unsignedMs <= tsMs;
-    if (isTime || rulesInForce(ledger.state, update.record.tree).length === 0) return undefined;
-    if (policy === this.#policyBeforeBatch) return unsignedMs;
+    if (!isWaitingAt(wait, tsMs) || rulesInForce(ledger.state, update.record.tree).length === 0)
+      return undefined;
+    if (policy === this.#policyBeforeBatch) return wait;
     const changes = yield* (yield* pending.loadChanges(update)).read();
-    if (!changes.ok) return unsignedMs;
-    const untilMs = yield* unsignedUntil(ledger.state, changes.value);
+    if (!changes.ok) return wait;
+    const required = yield* requiredWait(ledger.state, changes.value);
     // A change to other rules must not postpone the deadline.
-    return untilMs && unsignedMs ? Math.min(untilMs, unsignedMs) : untilMs;
+    if (required?.kind === "deadline" && wait.kind === "deadline")
+      return required.untilMs < wait.untilMs ? required : wait;
+    return required?.kind === wait.kind ? wait : required;
   }
 }

@@ -1,5 +1,5 @@
 import type { PublicKey, Steps } from "../../base/index.ts";
-import type { MirrorState } from "../state.ts";
+import type { MirrorState, SignatureWait } from "../state.ts";
 import type { Change, ChangeList } from "../tree/changes.ts";
 import { type KeyRule, rulesFor, signingRules } from "./signing-rules.ts";
 
@@ -17,15 +17,21 @@ export function rulesInForce(
   return rules.filter(({ key }) => isJointKey(state, key));
 }
 
-/** Until when an update may wait for signatures; 0 if for as long as it takes, `undefined` if it needs none. */
-export function* unsignedUntil(
+/** Whether a wait for signatures still holds its update back at an order time. */
+export function isWaitingAt(wait: SignatureWait | undefined, tsMs: number): boolean {
+  return wait?.kind === "indefinite" || (wait?.kind === "deadline" && wait.untilMs > tsMs);
+}
+
+/** Returns the wait that the signing rules impose on a change list; `undefined` if it needs no signatures. */
+export function* requiredWait(
   state: Pick<MirrorState, "jointKeys" | "policy" | "tsMs">,
   { tree, changes }: Pick<ChangeList, "tree" | "changes">,
-): Steps<number | undefined> {
+): Steps<SignatureWait | undefined> {
   const rules = yield* rulesFor(rulesInForce(state, tree), changes);
   if (rules.length === 0) return undefined;
-  const patience = rules.flatMap(({ rule }) => rule.patienceS ?? []);
-  return patience.length < rules.length ? 0 : state.tsMs + 1000 * Math.max(...patience);
+  const timeoutsS = rules.flatMap(({ rule }) => rule.patienceS ?? []);
+  if (timeoutsS.length < rules.length) return { kind: "indefinite" };
+  return { kind: "deadline", untilMs: state.tsMs + 1000 * Math.max(...timeoutsS) };
 }
 
 /**

@@ -139,7 +139,9 @@ export class Publishers {
     const { dice, state } = this.#world;
     const [key, { publicKey } = { publicKey: undefined }] = dice.pick(state.jointKeys) ?? [];
     if (key === undefined || publicKey === undefined) return undefined;
-    const waiting = [...state.pending.values()].find(({ unsignedMs }) => unsignedMs !== undefined);
+    const waiting = [...state.pending.values()].find(
+      ({ signatureWait }) => signatureWait !== undefined,
+    );
     const message = dice.bytes(8);
     if (waiting === undefined) {
       const checkpoint = { kind: "checkpoint", size: state.log.size, message } as const;
