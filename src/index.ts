@@ -1,5 +1,11 @@
 /**
- * smalti as a library: run a host, publish, fetch and verify, or use only the totally ordered broadcast.
+ * smalti as a library.
+ *
+ * - Read trees from untrusted servers: {@link MirrorClient}, {@link exportTree}.
+ * - Publish: {@link scanDirectory}, {@link planPublish}, {@link publishChanges}.
+ * - Use the totally ordered broadcast: {@link Appender}, {@link BroadcastReader}.
+ * - Use atomic registers: {@link registersOf}.
+ * - Run a host: {@link startNode}, {@link createTestnet}.
  *
  * @packageDocumentation
  */

@@ -14,52 +14,55 @@ import {
 import { answeringFirst, quorumOf } from "../trees/index.ts";
 import { checkMessages, tailMessages } from "./broadcast-client.ts";
 
-/** Maximum size of the batch under one sequence number, unless a single message is longer, bytes. */
-const numberedBytesMax = 48 * 1024;
-/** Longest message of a record, bytes: keys, number and signature share the 64 KiB with it. */
+/** Maximum size in bytes of the batch under one sequence number, unless a single message is longer. */
+const batchBytesMax = 48 * 1024;
+/** Maximum message size in bytes. The keys, the sequence number and the signature share the record's 64 KiB. */
 const signedMessageBytesMax = limits.messageBytesMax - 256;
-/** Calls that may wait for earlier ones. */
-const callsMax = 1024;
-/** Milliseconds after which a silent writer is given up, and after which the whole append fails. */
+/** Maximum number of `append` calls in the queue. */
+const queuedCallsMax = 1024;
+/** Timeouts in milliseconds: for a silent writer, and for all attempts to append one batch. */
 const writerTimeoutMs = 10_000;
-const allTimeoutMs = 120_000;
-/** Milliseconds after which another writer gets the next batch. */
-const lateMs = 500;
-/** Milliseconds that other hosts have to order what one writer acknowledged, and between two questions to them. */
+const batchTimeoutMs = 120_000;
+/** If a writer takes longer than this many milliseconds, the next batch goes to another writer. */
+const slowWriterMs = 500;
+/** Milliseconds that other writers have to confirm an acknowledged batch, and between two requests to each. */
 const confirmTimeoutMs = 1000;
-const confirmPauseMs = 50;
+const confirmPollMs = 50;
 
 /** Position of a batch in the total order: the index of its first message, and their number. */
-interface Place {
+interface BatchPosition {
   readonly index: number;
   readonly count: number;
 }
 
-/** A call that failed: the places of its first batches, and the number of the next one, which may be ordered too. */
-interface Unfinished {
+/**
+ * A failed call: the positions of its ordered batches, and the sequence number of the next, which may be ordered too.
+ */
+interface FailedCall {
   readonly digest: Digest;
-  readonly places: readonly Place[];
+  readonly positions: readonly BatchPosition[];
   readonly sequence: number | undefined;
 }
 
-/** A signed batch, as it is sent. */
-interface Numbered {
+/** A signed batch, ready to send. */
+interface SignedBatch {
   readonly segment: Segment;
   readonly sequence: number;
   readonly id: Digest;
   readonly wire: Uint8Array;
-  /** Where every host says which record has this number. */
+  /** URL path at which every host reports which record has this sequence number. */
   readonly path: string;
 }
 
 /**
- * Appends messages exactly once, while fewer than a third of the given writers lie. Each batch is signed together with a
- * sequence number of this client and goes to one writer after another until enough of them name its place. The order
- * accepts each number once, whichever writers submit it and however often. It remembers the last 64 numbers of a client.
- * With fewer than four writers, the acknowledgement is the word of one.
+ * Appends messages to the total order exactly once, provided that fewer than a third of the given writers are
+ * Byzantine. Each batch is signed together with a sequence number of this client. It goes to one writer after another
+ * until enough of them confirm its position. The network accepts each sequence number once, whichever writers submit it
+ * and however often, and remembers the last 64 of each client. With fewer than four writers, a single writer's
+ * acknowledgement is trusted.
  *
- * Calls may overlap: they are appended in the order in which they were made. One key serves any number of appenders, one
- * after another.
+ * Calls may overlap: they are appended in the order in which they were made. Any number of appenders can use one key,
+ * but only one at a time.
  */
 export class Appender {
   readonly #options: {
@@ -67,22 +70,27 @@ export class Appender {
     readonly group: Digest;
     readonly signer: Signer;
   };
-  /** Whether the caller chose the numbers. */
-  readonly #isNumbered: boolean;
+  /** Whether the caller chose the first sequence number. */
+  readonly #hasExplicitSequence: boolean;
   #sequence: number;
-  #next = 0;
-  #order: Promise<readonly string[]> | undefined;
+  #writerIndex = 0;
+  #sortedWriters: Promise<readonly string[]> | undefined;
   /** Resolves when all earlier calls have ended. */
-  #earlier: Promise<unknown> = Promise.resolve();
-  #waiting = 0;
-  /** The last call that failed, until the next call is made: it repeats this one if it has the same messages. */
-  #failed: Unfinished | undefined;
-  /** What each error of this appender left undone. Bound: weak: an entry goes with the error that the caller got. */
-  readonly #leftBy = new WeakMap<object, Unfinished>();
+  #queueTail: Promise<unknown> = Promise.resolve();
+  #queuedCalls = 0;
+  /** The last failed call, until the next call is made. The next call resumes it if it has the same messages. */
+  #lastFailedCall: FailedCall | undefined;
+  /**
+   * The failed call behind each error that this appender threw. Bound: an entry lives as long as the caller keeps the
+   * error.
+   */
+  readonly #failedCallsByError = new WeakMap<object, FailedCall>();
 
   /**
-   * `sequence` is the first number to use: that of an earlier appender with the same key, to repeat its last call.
-   * Default: numbers above all that the key has used, taken from the clock.
+   * `writers` are the base URLs of writers, `group` is the network's identity, and `signer` is the client's key.
+   * `sequence` is the first sequence number to use; pass that of an earlier appender with the same key to retry its
+   * last call. Default: numbers derived from the clock, above all that the key has used. Throws NO_SERVER if `writers`
+   * is empty.
    */
   constructor(options: {
     readonly writers: readonly string[];
@@ -92,81 +100,97 @@ export class Appender {
   }) {
     if (options.writers.length === 0) throw new CodedError("NO_SERVER", "no writer is named");
     this.#options = options;
-    this.#isNumbered = options.sequence !== undefined;
-    this.#sequence = options.sequence ?? unusedNumber();
+    this.#hasExplicitSequence = options.sequence !== undefined;
+    this.#sequence = options.sequence ?? sequenceFromClock();
   }
 
   /** Sequence number of the next batch; after an error, that of the first batch that may not be ordered. */
   get sequence(): number {
-    return this.#failed?.sequence ?? this.#sequence;
+    return this.#lastFailedCall?.sequence ?? this.#sequence;
   }
 
   /**
-   * Resolves with the position of each batch once all messages are ordered. After an error, the rest of them may or may
-   * not be ordered. The next call goes on there if it has the same messages, and appends each once; so does a later one
-   * whose `repeats` is the error. Any other call appends anew. Throws `ServerError` or `CodedError` if no writer
-   * acknowledges a batch within two minutes, or if more refuse it than may lie; NOT_BYTES and MESSAGE_TOO_LONG before anything is sent;
-   * SEQUENCE_USED if the given `sequence` has other messages; BUSY if 1024 calls wait already.
+   * Resolves with the position of each batch once all messages are ordered.
+   *
+   * After an error, the remaining messages may or may not be ordered. If the next call has the same messages, it
+   * resumes the failed call and appends each message once. So does a later call that passes the error as `repeats`. Any
+   * other call is a new append.
+   *
+   * Throws `ServerError` or `CodedError` if no writer acknowledges a batch within two minutes, or if more writers
+   * reject it than can be Byzantine. Throws NOT_BYTES and MESSAGE_TOO_LONG before anything is sent, SEQUENCE_USED if
+   * the given `sequence` was used for other messages, and BUSY if 1024 calls are already queued.
    */
   async append(
     messages: readonly Uint8Array[],
     { repeats }: { readonly repeats?: unknown } = {},
   ): Promise<readonly { readonly index: number; readonly count: number }[]> {
     checkMessages(messages, signedMessageBytesMax);
-    if (this.#waiting >= callsMax)
-      throw new CodedError("BUSY", `${callsMax} calls of this appender wait: await some of them`);
-    const segments = [...batchesOf(messages)].map((one) =>
-      segmentOf(messageKinds.application, one),
+    if (this.#queuedCalls >= queuedCallsMax)
+      throw new CodedError(
+        "BUSY",
+        `${queuedCallsMax} calls of this appender wait: await some of them`,
+      );
+    const segments = [...splitIntoBatches(messages)].map((batch) =>
+      segmentOf(messageKinds.application, batch),
     );
     const digest = sha256(
       Buffer.concat(
         segments.flatMap(({ lengths, data }) => [lengths, data].map((part) => sha256Bytes(part))),
       ),
     );
-    const left = repeats instanceof Error ? this.#leftBy.get(repeats) : this.#failed;
-    const call = left?.digest === digest ? left : { digest, places: [], sequence: undefined };
-    this.#failed = undefined;
-    this.#waiting++;
-    const places = this.#earlier.then(() => this.#appendAll(segments, call));
-    this.#earlier = places.catch(() => undefined).finally(() => this.#waiting--);
-    return places;
+    const failedCall =
+      repeats instanceof Error ? this.#failedCallsByError.get(repeats) : this.#lastFailedCall;
+    const call =
+      failedCall?.digest === digest ? failedCall : { digest, positions: [], sequence: undefined };
+    this.#lastFailedCall = undefined;
+    this.#queuedCalls++;
+    const positions = this.#queueTail.then(() => this.#appendAll(segments, call));
+    this.#queueTail = positions.catch(() => undefined).finally(() => this.#queuedCalls--);
+    return positions;
   }
 
-  /** Appends the segments that a call has no places for yet. */
-  async #appendAll(segments: readonly Segment[], call: Unfinished): Promise<readonly Place[]> {
-    const places = [...call.places];
+  /** Appends the segments of a call that have no position yet. */
+  async #appendAll(
+    segments: readonly Segment[],
+    call: FailedCall,
+  ): Promise<readonly BatchPosition[]> {
+    const positions = [...call.positions];
     let { sequence } = call;
     try {
-      while (places.length < segments.length) {
-        sequence ??= this.#take();
-        const segment = defined(segments[places.length], "a segment is left");
-        const place = await this.#throughAny(this.#sign(segment, sequence));
-        if (place !== "used") places.push(place);
-        else if (this.#isNumbered)
+      while (positions.length < segments.length) {
+        sequence ??= this.#nextSequence();
+        const segment = defined(segments[positions.length], "a segment is left");
+        const position = await this.#appendWithFailover(this.#sign(segment, sequence));
+        if (position !== "used") positions.push(position);
+        else if (this.#hasExplicitSequence)
           throw new CodedError(
             "SEQUENCE_USED",
             `sequence number ${sequence} of this key has other messages, and these were not appended; without a number, an appender takes an unused one`,
           );
         sequence = undefined;
       }
-      return places;
+      return positions;
     } catch (error) {
-      // Repeating a number that has other messages, or that hosts have forgotten, would never succeed.
-      const isOver = /^(SEQUENCE_USED|OLD_SEQUENCE)$/.test((error as CodedError).code);
-      const unfinished = { digest: call.digest, places, sequence: isOver ? undefined : sequence };
-      this.#failed = unfinished;
-      if (error instanceof Error) this.#leftBy.set(error, unfinished);
+      // A retry can never succeed with a sequence number that has other messages, or that the hosts have forgotten.
+      const isSequenceSpent = /^(SEQUENCE_USED|OLD_SEQUENCE)$/.test((error as CodedError).code);
+      const failedCall = {
+        digest: call.digest,
+        positions,
+        sequence: isSequenceSpent ? undefined : sequence,
+      };
+      this.#lastFailedCall = failedCall;
+      if (error instanceof Error) this.#failedCallsByError.set(error, failedCall);
       throw error;
     }
   }
 
-  /** Takes the next number. The clock may have been behind when this appender was made. */
-  #take(): number {
-    if (!this.#isNumbered) this.#sequence = Math.max(this.#sequence, unusedNumber());
+  /** Returns the next sequence number. The clock may have been behind when this appender was created. */
+  #nextSequence(): number {
+    if (!this.#hasExplicitSequence) this.#sequence = Math.max(this.#sequence, sequenceFromClock());
     return this.#sequence++;
   }
 
-  #sign(segment: Segment, sequence: number): Numbered {
+  #sign(segment: Segment, sequence: number): SignedBatch {
     const { group, signer } = this.#options;
     const { lengths, data } = segment;
     const client = signer.publicKey;
@@ -174,167 +198,172 @@ export class Appender {
     return { segment, sequence, id, wire, path: `/.smalti/v1/log/once/${client}/${sequence}` };
   }
 
-  /** Returns the writers, those that hang last. */
+  /** Returns the writers, with unresponsive ones last. */
   #writers(): Promise<readonly string[]> {
-    this.#order ??= answeringFirst(this.#options.writers);
-    return this.#order;
+    this.#sortedWriters ??= answeringFirst(this.#options.writers);
+    return this.#sortedWriters;
   }
 
-  /** Tries one writer. If it fails or is late, the next batch goes to another one. */
-  async #try(
-    batch: Numbered,
+  /** Tries one writer. If it fails or is slow, the next attempt goes to another one. */
+  async #tryWriter(
+    batch: SignedBatch,
     writer: string,
     writers: readonly string[],
-  ): Promise<{ readonly place: Place | "used" } | { readonly error: unknown }> {
+  ): Promise<{ readonly position: BatchPosition | "used" } | { readonly error: unknown }> {
     const startedMs = performance.now();
-    const tried = await appendOnce(batch, writer, writers).then(
-      (place) => ({ place }),
+    const outcome = await appendOnce(batch, writer, writers).then(
+      (position) => ({ position }),
       (error: unknown) => ({ error }),
     );
-    if ("error" in tried || performance.now() - startedMs > lateMs) this.#next++;
-    return tried;
+    if ("error" in outcome || performance.now() - startedMs > slowWriterMs) this.#writerIndex++;
+    return outcome;
   }
 
-  /** Returns the place of a batch, or `used` if other messages have its number. */
-  async #throughAny(batch: Numbered): Promise<Place | "used"> {
+  /** Returns the position of a batch, or `used` if other messages have its sequence number. */
+  async #appendWithFailover(batch: SignedBatch): Promise<BatchPosition | "used"> {
     const writers = await this.#writers();
-    const refusing = new Set<string>();
-    const endMs = performance.now() + allTimeoutMs;
+    const rejecters = new Set<string>();
+    const endMs = performance.now() + batchTimeoutMs;
     for (let tries = 1; ; tries++) {
-      const writer = writers[this.#next % writers.length] ?? "";
-      const tried = await this.#try(batch, writer, writers);
-      if ("place" in tried) return tried.place;
-      const { error } = tried;
-      if (error instanceof ServerError && finalCodes.has(error.code)) refusing.add(writer);
-      if (refusing.size > liarsAmong(writers) || performance.now() > endMs) throw error;
-      // Every writer was asked once. Pause before the next attempt: one may recover.
+      const writer = writers[this.#writerIndex % writers.length] ?? "";
+      const outcome = await this.#tryWriter(batch, writer, writers);
+      if ("position" in outcome) return outcome.position;
+      const { error } = outcome;
+      if (error instanceof ServerError && finalCodes.has(error.code)) rejecters.add(writer);
+      if (rejecters.size > byzantineMax(writers) || performance.now() > endMs) throw error;
+      // Every writer was tried once. Pause before the next round, so that one can recover.
       if (tries % writers.length === 0) await sleep(500);
     }
   }
 }
 
-/** Returns a sequence number above all that were taken from the clock before. */
-function unusedNumber(): number {
+/** Returns a sequence number above all that were derived from the clock before. */
+function sequenceFromClock(): number {
   return Date.now() * numbersPerMs + randomInt(numbersPerMs);
 }
 
-/** Returns how many of some writers may lie: fewer than a third. */
-function liarsAmong(writers: readonly string[]): number {
+/** Returns how many of these writers may be Byzantine: fewer than a third. */
+function byzantineMax(writers: readonly string[]): number {
   return writers.length - quorumOf(writers.length);
 }
 
-/** Errors that every honest writer returns for the same record. Bound: constant: four codes. */
+/** Errors that every honest writer returns for the same record. Bound: a constant. */
 const finalCodes = new Set(["BAD_SIGNATURE", "WRONG_GROUP", "BAD_LENGTHS", "OLD_SEQUENCE"]);
 
 /**
- * Has a writer order a batch. Returns what that writer and as many others as may lie say together: the place of the
- * batch, or `used` if other messages have its number. Throws WRONG_ANSWER if they do not agree.
+ * Submits a batch to one writer. Returns the result on which more writers agree than can be Byzantine: the position of
+ * the batch, or `used` if other messages have its sequence number. Throws WRONG_ANSWER if too few agree.
  */
 async function appendOnce(
-  batch: Numbered,
+  batch: SignedBatch,
   writer: string,
   writers: readonly string[],
-): Promise<Place | "used"> {
+): Promise<BatchPosition | "used"> {
   const url = `${writer}/.smalti/v1/log/once`;
   const headers = { "content-type": "application/octet-stream" };
-  const sent = { method: "POST", body: batch.wire, headers, timeoutMs: writerTimeoutMs } as const;
-  const said = await askFields(url, sent);
-  const votes = new Votes(batch, liarsAmong(writers) + 1);
-  if (!(await votes.count(writer, said)))
+  const request = {
+    method: "POST",
+    body: batch.wire,
+    headers,
+    timeoutMs: writerTimeoutMs,
+  } as const;
+  const response = await askFields(url, request);
+  const votes = new Votes(batch, byzantineMax(writers) + 1);
+  if (!(await votes.count(writer, response)))
     throw new ServerError(url, 200, "UNEXPECTED_ANSWER", "the answer names no place in the order");
   const others = writers.filter((other) => other !== writer);
-  const agreed = votes.agreed ?? (await confirmed(votes, batch, others));
+  const agreed = votes.agreed ?? (await awaitConfirmation(votes, batch, others));
   if (agreed !== undefined) return agreed;
-  const why = "too few other writers confirm the place that it gives to the messages";
-  throw new ServerError(writer, 200, "WRONG_ANSWER", why);
+  const detail = "too few other writers confirm the place that it gives to the messages";
+  throw new ServerError(writer, 200, "WRONG_ANSWER", detail);
 }
 
-/** What hosts say about the record of a number. */
+/** Tallies the hosts' responses about the record that has a batch's sequence number. */
 class Votes {
-  readonly #batch: Numbered;
+  readonly #batch: SignedBatch;
   readonly #needed: number;
-  /** Bound: one batch: one per configured writer. */
+  /** Result → number of votes. Bound: one entry per configured writer. */
   readonly #votes = new Map<string, number>();
-  agreed: Place | "used" | undefined;
+  agreed: BatchPosition | "used" | undefined;
 
-  constructor(batch: Numbered, needed: number) {
+  constructor(batch: SignedBatch, needed: number) {
     this.#batch = batch;
     this.#needed = needed;
   }
 
-  /** Counts an answer. Returns false if it names no place, or one where this host cannot show the messages. */
+  /** Counts a response. Returns false if it has no position, or if the host cannot return the messages there. */
   async count(host: string, { index, count, record }: Fields): Promise<boolean> {
     if (!isNatural(index) || !isNatural(count)) return false;
-    const place = { index, count };
+    const position = { index, count };
     const isOwn =
       typeof record === "string" && isDigest(record)
         ? record === this.#batch.id
-        : await holdsMessages(host, place, this.#batch.segment);
+        : await hasMessagesAt(host, position, this.#batch.segment);
     if (isOwn === undefined) return false;
     const vote = isOwn ? `${index} ${count}` : "used";
     const votes = (this.#votes.get(vote) ?? 0) + 1;
     this.#votes.set(vote, votes);
-    if (votes >= this.#needed) this.agreed ??= isOwn ? place : "used";
+    if (votes >= this.#needed) this.agreed ??= isOwn ? position : "used";
     return true;
   }
 }
 
 /**
- * Whether a host has these messages at a place; `undefined` if it shows none there. Hosts of release 0.2 do not say
- * which record has a number.
+ * Whether a host has these messages at a position; `undefined` if it cannot return the messages there. Needed for hosts
+ * of release 0.2, which do not report which record has a sequence number.
  */
-async function holdsMessages(
+async function hasMessagesAt(
   host: string,
-  { index, count }: Place,
+  { index, count }: BatchPosition,
   { lengths, data }: Segment,
 ): Promise<boolean | undefined> {
   if (count !== lengths.length / 4) return false;
   const stop = new AbortController();
   const timer = setTimeout(() => stop.abort(), writerTimeoutMs);
-  const found: Uint8Array[] = [];
+  const messages: Uint8Array[] = [];
   try {
     for await (const { bytes } of tailMessages(host, index, stop.signal))
-      if (found.push(bytes) === count) break;
+      if (messages.push(bytes) === count) break;
   } catch {
     return undefined;
   } finally {
     clearTimeout(timer);
     stop.abort();
   }
-  const there = segmentOf(messageKinds.application, found);
-  return Buffer.compare(there.lengths, lengths) === 0 && Buffer.compare(there.data, data) === 0;
+  const stored = segmentOf(messageKinds.application, messages);
+  return Buffer.compare(stored.lengths, lengths) === 0 && Buffer.compare(stored.data, data) === 0;
 }
 
 /**
- * Asks hosts which record has the number of a batch, until enough agree. Asks all of them, so one that hangs or lies
- * delays nobody.
+ * Polls hosts for the record with the batch's sequence number until enough agree. Polls all in parallel, so that a
+ * hanging or Byzantine host causes no delay.
  */
-async function confirmed(
+async function awaitConfirmation(
   votes: Votes,
-  { path }: Numbered,
+  { path }: SignedBatch,
   hosts: readonly string[],
 ): Promise<Votes["agreed"]> {
   const stop = stopWith(undefined);
   const { signal } = stop;
   const timer = setTimeout(() => stop.abort(), confirmTimeoutMs);
-  const ask = async (host: string): Promise<void> => {
+  const poll = async (host: string): Promise<void> => {
     while (!signal.aborted) {
-      const said = await askFields(`${host}${path}`, { signal }).catch(() => undefined);
-      if (said !== undefined && (await votes.count(host, said))) break;
-      await sleep(confirmPauseMs, undefined, { signal }).catch(() => undefined);
+      const response = await askFields(`${host}${path}`, { signal }).catch(() => undefined);
+      if (response !== undefined && (await votes.count(host, response))) break;
+      await sleep(confirmPollMs, undefined, { signal }).catch(() => undefined);
     }
     if (votes.agreed !== undefined) stop.abort();
   };
-  await Promise.all(hosts.map(ask));
+  await Promise.all(hosts.map(poll));
   clearTimeout(timer);
   return votes.agreed;
 }
 
-function* batchesOf(messages: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
+function* splitIntoBatches(messages: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
   let batch: Uint8Array[] = [];
   let bytes = 0;
   for (const message of messages) {
-    if (batch.length > 0 && bytes + message.length + 4 > numberedBytesMax) {
+    if (batch.length > 0 && bytes + message.length + 4 > batchBytesMax) {
       yield batch;
       [batch, bytes] = [[], 0];
     }

@@ -6,59 +6,58 @@ import type { AcceptedBatch, BatchPoint, BatchRange } from "../../../core/consen
 import { askBytes, ServerError, stopWith } from "../../shared/http/index.ts";
 import { type EpochTrust, NoHonestServerError, type ServerPool } from "../trees/index.ts";
 
-/** Servers asked at the same time, and the milliseconds of silence after which one more is asked. */
-const askedAtOnce = 3;
+/** Maximum number of concurrent requests, and the milliseconds of silence after which another one starts (hedging). */
+const concurrentRequestsMax = 3;
 const hedgeMs = 1000;
-/** Long answers, bytes: while they take their time, the next server is asked only after up to this many milliseconds. */
-const long = { bytes: 1 << 20, hedgeMsMax: 5000 };
+/** After a response of at least `bytes`, the hedge delay grows with its duration, up to `hedgeMsMax` milliseconds. */
+const largeResponse = { bytes: 1 << 20, hedgeMsMax: 5000 };
 /**
- * Seconds for which a server may wait for news: little at first, since others may have some already. And for which it may be
- * late beyond that.
+ * Long-poll times in seconds. The first poll of a server is short, because another server may already have new batches.
+ * `graceS` is how much longer than that a server may take to respond.
  */
 const [firstWaitS, waitS] = [1, 20];
 const graceS = 10;
-/** Milliseconds for which all servers may fail once one of them has answered, and the pause between two attempts. */
+/** Milliseconds for which all servers may fail once one has responded, and the pause between two attempts. */
 const outageMs = 10_000;
 const pauseMs = 200;
-/** Milliseconds in which a server with news gives a short answer. */
-const shortMs = 250;
+/** Milliseconds within which a server that has new batches should deliver a small response. */
+const smallResponseMs = 250;
 
-/** Marks the fault of a server whose answer did not verify. */
-const lieCode = "VERIFICATION_FAILED";
+/** Fault code for a server whose response failed verification. */
+const invalidResponseCode = "VERIFICATION_FAILED";
 
-/** Where a reader is: its epoch, and the last batch that it took. */
+/** A broadcast reader's position: its epoch, and the last batch that it executed. */
 export interface ReaderPlace {
   readonly network: Network;
   readonly last: BatchPoint;
 }
 
-/**
- * What a server's answer brought: certified batches; the knowledge that the epoch is over; or nothing, if the question
- * was not to wait.
- */
+/** The result of a poll: certified batches, the end of the epoch, or nothing (only if the poll does not wait). */
 export type BatchNews =
   | { readonly kind: "batches"; readonly batches: readonly AcceptedBatch[] }
   | { readonly kind: "epoch" }
   | { readonly kind: "nothing" };
 
-/** Returns the network that follows one in the lineage that a client knows. */
+/** Returns the epoch that follows the given one in the lineage of `newest`. */
 export function nextAfter(newest: Network, { group, epoch }: Network): Network | undefined {
   const lineage = lineageOf(newest);
-  return lineage[lineage.findIndex((one) => one.group === group && one.epoch === epoch) + 1];
+  return lineage[
+    lineage.findIndex((network) => network.group === group && network.epoch === epoch) + 1
+  ];
 }
 
-/** Fetches certified batches from servers of which none is trusted. */
+/** Fetches certified batches from untrusted servers. */
 export class BatchSource {
   readonly #pool: ServerPool;
   readonly #trust: EpochTrust;
-  #isAnswered = false;
+  #hasAnyResponded = false;
   /**
-   * Which server is asked first. It changes after every late, short answer: one server that gives a little at a time would
-   * otherwise keep a reader ever further behind.
+   * Selects the server to poll first. It advances after every small, slow response. Otherwise a server that trickles
+   * batches could make a reader fall further and further behind.
    */
-  #turn = 0;
-  /** Milliseconds of silence after which one more server is asked. */
-  #timeoutMs = hedgeMs;
+  #rotation = 0;
+  /** Milliseconds of silence after which one more server is polled. */
+  #hedgeDelayMs = hedgeMs;
 
   constructor(pool: ServerPool, trust: EpochTrust) {
     this.#pool = pool;
@@ -66,74 +65,70 @@ export class BatchSource {
   }
 
   /**
-   * Returns the batches that follow a place, from the first server that has some. While those asked are silent, others
-   * are asked too, so none of them can withhold news. With `isWaiting` false, one server without news is enough to
-   * return nothing. Throws HISTORY_GONE, {@link NoHonestServerError}, and the reason of `signal`.
+   * Returns the batches after `cursor` from the first server that has some. While the polled servers are silent, others
+   * are polled too, so that none can withhold batches. If `isWaiting` is false, one server without new batches is
+   * enough to return `nothing`. Throws HISTORY_GONE, {@link NoHonestServerError}, and the abort reason of `signal`.
    */
   async after(
-    place: ReaderPlace,
+    cursor: ReaderPlace,
     { signal, isWaiting }: { readonly signal: AbortSignal; readonly isWaiting: boolean },
   ): Promise<BatchNews> {
     const stop = stopWith(signal);
     const { order } = this.#pool;
-    const first = this.#turn % order.length;
-    const question = new Question([...order.slice(first), ...order.slice(0, first)], isWaiting);
-    const lines = Array.from({ length: askedAtOnce }, async (_, nth) => {
-      await sleep(nth * this.#timeoutMs, undefined, { signal: stop.signal });
-      return this.#askInTurn(place, question, stop.signal);
+    const first = this.#rotation % order.length;
+    const poll = new Poll([...order.slice(first), ...order.slice(0, first)], isWaiting);
+    const workers = Array.from({ length: concurrentRequestsMax }, async (_, nth) => {
+      await sleep(nth * this.#hedgeDelayMs, undefined, { signal: stop.signal });
+      return this.#pollServers(cursor, poll, stop.signal);
     });
     try {
-      return await Promise.race(lines);
+      return await Promise.race(workers);
     } finally {
       stop.abort();
       stop.end();
-      await Promise.allSettled(lines);
+      await Promise.allSettled(workers);
     }
   }
 
-  /** Asks one server after another until one has news. */
-  async #askInTurn(
-    place: ReaderPlace,
-    question: Question,
-    signal: AbortSignal,
-  ): Promise<BatchNews> {
+  /** Polls one server after another until one has a result. */
+  async #pollServers(cursor: ReaderPlace, poll: Poll, signal: AbortSignal): Promise<BatchNews> {
     for (;;) {
-      const server = await question.take(signal);
-      const askedMs = performance.now();
-      const news = await this.#ask(server, place, { signal, wait: question.waitOf(server) });
+      const server = await poll.take(signal);
+      const startedMs = performance.now();
+      const result = await this.#request(server, cursor, { signal, wait: poll.nextWaitS(server) });
       signal.throwIfAborted();
-      question.heard(server);
-      if (news.ok && question.isAnsweredBy(news.value)) {
-        this.#isAnswered = true;
-        for (const silent of question.askedBefore(askedMs)) this.#pool.rememberLate(silent);
-        return news.value;
+      poll.endRequest(server);
+      if (result.ok && poll.isSatisfiedBy(result.value)) {
+        this.#hasAnyResponded = true;
+        for (const silent of poll.inFlightSince(startedMs)) this.#pool.rememberLate(silent);
+        return result.value;
       }
-      await sleep(this.#pauseAfter(news, question, { server, askedMs }), undefined, { signal });
-      question.give(server);
+      await sleep(this.#pauseAfter(result, poll, { server, startedMs }), undefined, { signal });
+      poll.requeue(server);
     }
   }
 
-  /** Returns for how long to wait after an answer without news. Throws if no server is left to hope for. */
-  #pauseAfter(news: Result<BatchNews>, question: Question, asked: Asked): number {
-    if (news.ok) {
-      this.#isAnswered = true;
-      question.answered(asked.server);
-      // A server that does not wait is no reason to ask without a pause.
-      return Math.max(0, hedgeMs - (performance.now() - asked.askedMs));
+  /** Returns the delay after a response without new batches. Throws if no server can still succeed. */
+  #pauseAfter(result: Result<BatchNews>, poll: Poll, request: SentRequest): number {
+    if (result.ok) {
+      this.#hasAnyResponded = true;
+      poll.recordSuccess(request.server);
+      // Avoids a busy loop if the server ignores the long-poll time.
+      return Math.max(0, hedgeMs - (performance.now() - request.startedMs));
     }
-    const isFirst = question.failed(asked.server, news.error);
-    if (question.isHopeless(this.#isAnswered)) throw this.#errorOf(question);
-    return isFirst ? 0 : hedgeMs;
+    const isFirstFailure = poll.recordFailure(request.server, result.error);
+    if (poll.isExhausted(this.#hasAnyResponded)) throw this.#toError(poll);
+    return isFirstFailure ? 0 : hedgeMs;
   }
 
-  #errorOf({ faults }: Question): Error {
+  #toError({ faults }: Poll): Error {
     const all = [...faults.values()];
-    // A server that dropped its history says nothing about what the others have.
+    // One server may have dropped history that the others still have, so all must report it.
     const [gone] = all;
     if (gone !== undefined && all.every(({ code }) => code === "HISTORY_GONE"))
       return new CodedError(gone.code, gone.detail);
     const [lies, others] = [true, false].map((isLie) =>
-      [...faults].filter(([, { code }]) => (code === lieCode) === isLie),
+      [...faults].filter(([, { code }]) => (code === invalidResponseCode) === isLie),
     );
     return new NoHonestServerError(
       "the next messages",
@@ -142,59 +137,70 @@ export class BatchSource {
     );
   }
 
-  async #ask(
+  async #request(
     server: string,
     { network, last }: ReaderPlace,
     { signal, wait }: { readonly signal: AbortSignal; readonly wait: number },
   ): Promise<Result<BatchNews>> {
     const { group, epoch } = network;
     const newest = this.#trust.network;
-    const stage = `group=${group}&epoch=${epoch}&known=${newest.group === group ? newest.epoch : epoch}`;
-    // No checkpoint is news to a reader that names such a size.
-    const after = `after=${last.index}&size=999999999999999&${stage}&wait=${wait}`;
+    const epochQuery = `group=${group}&epoch=${epoch}&known=${newest.group === group ? newest.epoch : epoch}`;
+    // With this `size`, the server never has a newer checkpoint to send.
+    const query = `after=${last.index}&size=999999999999999&${epochQuery}&wait=${wait}`;
     const timeoutMs = (wait + graceS) * 1000;
     try {
-      const url = `${server}/.smalti/v1/commits?${after}`;
-      const askedMs = performance.now();
-      const answer = await askBytes(url, limits.frameBytesMax, { signal, timeoutMs });
-      this.#learn(answer.length, performance.now() - askedMs);
-      return await this.#verified(server, answer, { network, last });
+      const url = `${server}/.smalti/v1/commits?${query}`;
+      const startedMs = performance.now();
+      const response = await askBytes(url, limits.frameBytesMax, { signal, timeoutMs });
+      this.#adapt(response.length, performance.now() - startedMs);
+      return await this.#verifyResponse(server, response, { network, last });
     } catch (error) {
       if (signal.aborted) return fail("ABORTED", "the answer is not needed any more");
       const isEpochOver = error instanceof ServerError && error.code === "OTHER_EPOCH";
-      if (isEpochOver && (await this.#learnsEnd(server, network))) return ok({ kind: "epoch" });
+      if (isEpochOver && (await this.#provesEpochEnd(server, network)))
+        return ok({ kind: "epoch" });
       const detail = this.#pool.rememberFailure(server, error);
       return fail(error instanceof ServerError ? error.code : "NO_SERVER", detail);
     }
   }
 
-  /** Learns from an answer whom to ask first, and how long to wait before another server is asked. */
-  #learn(bytes: number, tookMs: number): void {
-    const isLong = bytes >= long.bytes;
-    if (!isLong && tookMs > shortMs) this.#turn++;
-    // Several servers that prepare the same long answer would only slow one another down.
-    this.#timeoutMs = Math.min(long.hedgeMsMax, Math.max(hedgeMs, isLong ? 2 * tookMs : 0));
+  /** Adapts the choice of the first server, and the hedge delay, to the size and duration of a response. */
+  #adapt(bytes: number, tookMs: number): void {
+    const isLarge = bytes >= largeResponse.bytes;
+    if (!isLarge && tookMs > smallResponseMs) this.#rotation++;
+    // Several servers that prepare the same large response would only slow one another down.
+    this.#hedgeDelayMs = Math.min(
+      largeResponse.hedgeMsMax,
+      Math.max(hedgeMs, isLarge ? 2 * tookMs : 0),
+    );
   }
 
-  /** Verifies an answer. A server whose answer is wrong is reported as a liar. */
-  async #verified(server: string, answer: Uint8Array, at: ReaderPlace): Promise<Result<BatchNews>> {
-    const { consensus } = at.network;
-    const news = read(
-      answer,
+  /** Verifies a response. Reports the server as dishonest if it is invalid. */
+  async #verifyResponse(
+    server: string,
+    response: Uint8Array,
+    cursor: ReaderPlace,
+  ): Promise<Result<BatchNews>> {
+    const { consensus } = cursor.network;
+    const range = read(
+      response,
       (value, what) => consensus.rangeShape(fields(2)(value, what)[0], `${what}.range`),
       "answer",
     );
-    if (news.ok && consensus.isEmptyRange(news.value)) return ok({ kind: "nothing" });
-    const batches = news.ok ? this.#batchesOf(news.value, at) : news;
+    if (range.ok && consensus.isEmptyRange(range.value)) return ok({ kind: "nothing" });
+    const batches = range.ok ? this.#verifyRange(range.value, cursor) : range;
     if (batches.ok) return ok({ kind: "batches", batches: batches.value });
     // An honest server that reached the end of the epoch certifies the last batches by that end.
-    if (await this.#learnsEnd(server, at.network)) return ok({ kind: "epoch" });
+    if (await this.#provesEpochEnd(server, cursor.network)) return ok({ kind: "epoch" });
     const { code, detail } = batches.error;
     this.#pool.lie(server, code, detail);
-    return fail(lieCode, detail);
+    return fail(invalidResponseCode, detail);
   }
 
-  #batchesOf(range: BatchRange, { network, last }: ReaderPlace): Result<readonly AcceptedBatch[]> {
+  #verifyRange(
+    range: BatchRange,
+    { network, last }: ReaderPlace,
+  ): Result<readonly AcceptedBatch[]> {
     const until = nextAfter(this.#trust.network, network)?.parent?.at.commit;
     const { verifier } = this.#trust;
     const verified = network.consensus.verifyRange(range, last, {
@@ -204,113 +210,113 @@ export class BatchSource {
     return verified.ok ? ok(verified.value.batches.map(({ batch }) => batch)) : verified;
   }
 
-  /** Whether the server shows that an epoch is over that this client took for the newest one. */
-  async #learnsEnd(server: string, network: Network): Promise<boolean> {
+  /** Whether the server proves the end of the epoch that this client considered the newest. */
+  async #provesEpochEnd(server: string, network: Network): Promise<boolean> {
     if (nextAfter(this.#trust.network, network) !== undefined) return false;
     await this.#trust.advance(server).catch(() => false);
     return nextAfter(this.#trust.network, network) !== undefined;
   }
 
-  /** Asks all servers for the epochs that follow the newest known one, until `isKnown`. */
+  /** Polls all servers for the epochs after the newest known one, until `isKnown` returns true. */
   async learnEpochs(isKnown: () => boolean, signal: AbortSignal): Promise<void> {
     const endMs = performance.now() + outageMs;
     while (!isKnown()) {
       signal.throwIfAborted();
-      const asked = this.#pool.order.map((server) => this.#trust.advance(server, { signal }));
-      const answers = await Promise.allSettled(asked);
+      const requests = this.#pool.order.map((server) => this.#trust.advance(server, { signal }));
+      const results = await Promise.allSettled(requests);
       if (isKnown()) return;
-      const reasons = answers.flatMap((one) =>
-        one.status === "rejected" ? [String(one.reason)] : [],
+      const reasons = results.flatMap((result) =>
+        result.status === "rejected" ? [String(result.reason)] : [],
       );
-      if (reasons.length === answers.length && performance.now() > endMs)
+      if (reasons.length === results.length && performance.now() > endMs)
         throw new NoHonestServerError("the next epoch", this.#pool.lies, reasons);
       await sleep(pauseMs, undefined, { signal });
     }
   }
 }
 
-interface Asked {
+interface SentRequest {
   readonly server: string;
-  readonly askedMs: number;
+  readonly startedMs: number;
 }
 
-/** The servers in the order in which one question goes to them, and what came of it. */
-class Question {
+/** The state of one poll: the queue of servers to try, and the outcome for each. */
+class Poll {
   readonly #isWaiting: boolean;
-  readonly #servers: string[];
-  readonly #count: number;
-  /** Server → why its last answer was none. Bound: one call: one fault per configured server. */
+  readonly #queue: string[];
+  readonly #serverCount: number;
+  /** Server → why its last request failed. Bound: one entry per configured server. */
   readonly faults = new Map<string, Fault>();
-  /** Server that has not answered yet → when it was asked. Bound: one call: one time per configured server. */
-  readonly #asked = new Map<string, number>();
-  /** Servers that had the time to wait for news. Bound: one call: one per configured server. */
-  readonly #waited = new Set<string>();
-  /** Since when all servers fail. */
-  #failingMs: number | undefined;
+  /** Server with a request in flight → when that started. Bound: one entry per configured server. */
+  readonly #inFlight = new Map<string, number>();
+  /** Servers that have had their first, short long poll. Bound: one entry per configured server. */
+  readonly #polledBefore = new Set<string>();
+  /** The time since which all servers have been failing. */
+  #failingSinceMs: number | undefined;
 
   constructor(servers: string[], isWaiting: boolean) {
-    this.#servers = servers;
-    this.#count = servers.length;
+    this.#queue = servers;
+    this.#serverCount = servers.length;
     this.#isWaiting = isWaiting;
   }
 
-  /** Takes the next server that is not being asked, as soon as there is one. */
+  /** Takes the next idle server from the queue, and waits if there is none. */
   async take(signal: AbortSignal): Promise<string> {
     for (;;) {
-      const server = this.#servers.shift();
+      const server = this.#queue.shift();
       if (server === undefined) {
         await sleep(pauseMs, undefined, { signal });
         continue;
       }
-      this.#asked.set(server, performance.now());
+      this.#inFlight.set(server, performance.now());
       return server;
     }
   }
 
-  /** Seconds for which a server may wait this time. */
-  waitOf(server: string): number {
+  /** Returns the long-poll time in seconds for the next request to a server. */
+  nextWaitS(server: string): number {
     if (!this.#isWaiting) return 0;
-    const isFirst = !this.#waited.has(server);
-    this.#waited.add(server);
+    const isFirst = !this.#polledBefore.has(server);
+    this.#polledBefore.add(server);
     return isFirst ? firstWaitS : waitS;
   }
 
-  /** Servers that are silent although they were asked before this time. */
-  askedBefore(ms: number): readonly string[] {
-    return [...this.#asked].filter(([, askedMs]) => askedMs < ms).map(([server]) => server);
+  /** Returns the servers whose request started before this time and is still in flight. */
+  inFlightSince(ms: number): readonly string[] {
+    return [...this.#inFlight].filter(([, startedMs]) => startedMs < ms).map(([server]) => server);
   }
 
-  /** Notes that a server is silent no more. */
-  heard(server: string): void {
-    this.#asked.delete(server);
+  /** Records that a server's request has ended. */
+  endRequest(server: string): void {
+    this.#inFlight.delete(server);
   }
 
-  /** Puts a server back behind the others: the next one may have news. */
-  give(server: string): void {
-    this.#servers.push(server);
+  /** Puts a server at the back of the queue: the next one may have new batches. */
+  requeue(server: string): void {
+    this.#queue.push(server);
   }
 
-  isAnsweredBy({ kind }: BatchNews): boolean {
+  isSatisfiedBy({ kind }: BatchNews): boolean {
     return kind !== "nothing" || !this.#isWaiting;
   }
 
-  answered(server: string): void {
+  recordSuccess(server: string): void {
     this.faults.delete(server);
-    this.#failingMs = undefined;
+    this.#failingSinceMs = undefined;
   }
 
-  /** Notes that a server gave no answer. Returns false if it did not do so the last time either. */
-  failed(server: string, fault: Fault): boolean {
+  /** Records a failed request. Returns false if the server's previous request failed too. */
+  recordFailure(server: string, fault: Fault): boolean {
     const isFirst = !this.faults.has(server);
     this.faults.set(server, fault);
-    if (this.faults.size === this.#count) this.#failingMs ??= performance.now();
+    if (this.faults.size === this.#serverCount) this.#failingSinceMs ??= performance.now();
     return isFirst;
   }
 
-  /** Whether all servers fail, and if some have answered before, go on failing. */
-  isHopeless(isAnswered: boolean): boolean {
-    if (this.#failingMs === undefined) return false;
+  /** Whether all servers are failing. If one has ever responded, they get `outageMs` to recover. */
+  isExhausted(hasAnyResponded: boolean): boolean {
+    if (this.#failingSinceMs === undefined) return false;
     const isGone = [...this.faults.values()].every(({ code }) => code === "HISTORY_GONE");
-    return isGone || !isAnswered || performance.now() > this.#failingMs + outageMs;
+    return isGone || !hasAnyResponded || performance.now() > this.#failingSinceMs + outageMs;
   }
 }

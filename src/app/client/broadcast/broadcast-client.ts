@@ -29,8 +29,8 @@ export interface LoggedMessage {
 }
 
 /**
- * Checks messages before any of them is sent. Throws NOT_BYTES for text and other things that a program without types
- * may pass, and MESSAGE_TOO_LONG, which names the first one that is longer than `max` bytes.
+ * Validates messages before any is sent. Throws NOT_BYTES for strings and other values that untyped code may pass, and
+ * MESSAGE_TOO_LONG for the first message that is longer than `max` bytes.
  */
 export function checkMessages(messages: readonly Uint8Array[], max: number): void {
   if (!Array.isArray(messages) || !messages.every(isUint8Array))
@@ -38,21 +38,22 @@ export function checkMessages(messages: readonly Uint8Array[], max: number): voi
       "NOT_BYTES",
       "messages are a list of Uint8Array; make one of a text with Buffer.from(text); nothing was appended",
     );
-  const at = messages.findIndex(({ length }) => length > max);
-  const long = messages[at];
-  if (long === undefined) return;
-  const one = messages.length === 1 ? "the message" : `message ${at + 1} of ${messages.length}`;
+  const index = messages.findIndex(({ length }) => length > max);
+  const tooLong = messages[index];
+  if (tooLong === undefined) return;
+  const subject =
+    messages.length === 1 ? "the message" : `message ${index + 1} of ${messages.length}`;
   throw new CodedError(
     "MESSAGE_TOO_LONG",
-    `${one} has ${long.length} bytes, and the longest possible one has ${max} (64 KiB${max < limits.messageBytesMax ? " with its signature" : ""}); nothing was appended`,
+    `${subject} has ${tooLong.length} bytes, and the longest possible one has ${max} (64 KiB${max < limits.messageBytesMax ? " with its signature" : ""}); nothing was appended`,
   );
 }
 
 /**
- * Appends messages (each up to 64 KiB) through one writer, as one batch that stays together. Resolves with the index of
- * the first message once that writer says that they are ordered. A Byzantine writer may order them again, or not at
- * all, and after an error they may or may not be ordered. {@link Appender} excludes both. Throws NOT_BYTES and
- * MESSAGE_TOO_LONG before anything is sent.
+ * Appends messages (each up to 64 KiB) through one writer, as one contiguous batch. Resolves with the index of the
+ * first message and the number of messages once that writer reports them as ordered. A Byzantine writer may order them
+ * twice or not at all, and after an error they may or may not be ordered. {@link Appender} has neither problem. Throws
+ * NOT_BYTES and MESSAGE_TOO_LONG before anything is sent.
  */
 export async function appendMessages(
   writer: string,
@@ -63,7 +64,9 @@ export async function appendMessages(
   const url = `${writer}/.smalti/v1/log`;
   const headers = { "content-type": "application/octet-stream" };
   const { index, count } = await askFields(url, {
-    ...{ method: "POST", body, headers },
+    method: "POST",
+    body,
+    headers,
     timeoutMs: 60_000,
   });
   if (isNatural(index) && isNatural(count)) return { index, count };
@@ -83,17 +86,22 @@ const tailShape: Shape<TailFrame> = (value, what) => {
   };
 };
 
-/** Hosts send a frame every 15 s, so a stream that is silent for this long has lost its connection. Milliseconds. */
-const tailDeadlineMs = 40_000;
+/**
+ * Idle timeout of a stream in milliseconds. Hosts send a frame every 15 s, so this much silence means a lost
+ * connection.
+ */
+const streamIdleTimeoutMs = 40_000;
 
-/** Yields batches of messages from an index on, until `signal` aborts. The order is the host's word. Throws SILENT. */
+/**
+ * Yields frames of messages, starting at index `from`, until `signal` aborts. The order is not verified. Throws SILENT.
+ */
 async function* tailBatches(
   host: string,
   from: number,
   signal?: AbortSignal,
 ): AsyncGenerator<TailFrame> {
   const { body } = await ask(`${host}/.smalti/v1/log?from=${from}`, {
-    timeoutMs: tailDeadlineMs,
+    timeoutMs: streamIdleTimeoutMs,
     ...(signal === undefined ? {} : { signal }),
   });
   for await (const bytes of readFrames(body, limits.frameBytesMax)) {
@@ -103,7 +111,10 @@ async function* tailBatches(
   }
 }
 
-/** Yields messages from an index on, one by one. Reconnects if the stream falls silent. */
+/**
+ * Yields the messages of one host, starting at index `from`. Reconnects if the stream falls silent. The host is
+ * trusted; {@link BroadcastReader} verifies what it reads.
+ */
 export async function* tailMessages(
   host: string,
   from: number,
@@ -119,24 +130,25 @@ export async function* tailMessages(
       }
       return;
     } catch (error) {
-      if (!isSilence(error) || !hasResponded) throw error;
+      if (!isIdleTimeout(error) || !hasResponded) throw error;
     }
   }
 }
 
-const isSilence = (error: unknown): boolean =>
+const isIdleTimeout = (error: unknown): boolean =>
   error instanceof CodedError && error.code === "SILENT";
 
 function* messagesIn({ segments }: TailFrame): Generator<Uint8Array> {
   for (const segment of segments) yield* messagesOf(segment);
 }
 
-/** Milliseconds after which a server that does not answer a small request is replaced. */
-const tailTimeoutMs = 5000;
+/** Timeout of a health check in milliseconds, and the interval between two. A server that fails one is replaced. */
+const healthCheckMs = 5000;
 
 /**
- * Yields the {@link tailMessages} of any server that answers. When that server closes, hangs or refuses, another one
- * continues at the next index. Each of them is believed. Throws if no server answers, or if every server in a row fails without a message.
+ * Like {@link tailMessages}, with failover: when a server closes the stream, hangs or rejects the request, another one
+ * continues at the next index. Every server is trusted. Throws if no server responds, or if as many attempts in a row
+ * as there are servers fail without a message.
  */
 export async function* tailOfAny(
   servers: readonly string[],
@@ -144,50 +156,50 @@ export async function* tailOfAny(
   signal: AbortSignal = new AbortController().signal,
 ): AsyncGenerator<LoggedMessage> {
   let next = from;
-  let failed = 0;
-  for (let left = servers; !signal.aborted; ) {
-    const { server } = await askAny(left, isThere);
+  let failures = 0;
+  for (let candidates = servers; !signal.aborted; ) {
+    const { server } = await askAny(candidates, checkHealth);
     try {
-      for await (const message of tailWhileThere(server, next, signal)) {
+      for await (const message of tailWhileHealthy(server, next, signal)) {
         yield message;
         next = message.index + 1;
-        failed = 0;
+        failures = 0;
       }
     } catch (error) {
-      if (++failed >= servers.length) throw error;
+      if (++failures >= servers.length) throw error;
     }
     // Try the other servers first.
-    left = [...servers.filter((one) => one !== server), server];
+    candidates = [...servers.filter((other) => other !== server), server];
     await sleep(100);
   }
 }
 
 /**
- * Yields the {@link tailMessages} of one server until it closes or hangs. Throws `ServerError` if the server refuses or
- * sends a malformed frame.
+ * Yields the {@link tailMessages} of one server until it closes the stream or hangs. Throws `ServerError` if the server
+ * rejects the request or sends a malformed frame.
  */
-async function* tailWhileThere(
+async function* tailWhileHealthy(
   server: string,
   from: number,
   signal: AbortSignal,
 ): AsyncGenerator<LoggedMessage> {
   const stop = stopWith(signal);
-  const watch = setInterval(() => {
-    void isThere(server).catch(() => stop.abort());
-  }, tailTimeoutMs);
+  const healthTimer = setInterval(() => {
+    void checkHealth(server).catch(() => stop.abort());
+  }, healthCheckMs);
   try {
     yield* tailMessages(server, from, stop.signal);
   } catch (error) {
     if (error instanceof ServerError) throw error;
   } finally {
-    clearInterval(watch);
+    clearInterval(healthTimer);
     stop.abort();
     stop.end();
   }
 }
 
-function isThere(server: string, signal?: AbortSignal): Promise<Uint8Array> {
-  const timeoutMs = tailTimeoutMs;
+function checkHealth(server: string, signal?: AbortSignal): Promise<Uint8Array> {
+  const timeoutMs = healthCheckMs;
   const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
   return askBytes(`${server}/.smalti/v1/policy`, limits.requestBytesMax, options);
 }

@@ -6,18 +6,21 @@ import { type HeardMessages, Listener } from "../../../core/replica/index.ts";
 import { stopWith } from "../../shared/http/index.ts";
 import { EpochTrust, ForkError, type Lie, mostOf, ServerPool, StaleError } from "../trees/index.ts";
 import { type BatchNews, BatchSource, nextAfter, type ReaderPlace } from "./batch-source.ts";
-import { type LoggedMessage } from "./broadcast-client.ts";
+import type { LoggedMessage } from "./broadcast-client.ts";
 import { ReaderSkips } from "./reader-skips.ts";
 import { listenerAtSnapshot } from "./snapshot-start.ts";
 
-/** A message whose place in the total order is verified. */
+/** A message whose position in the total order has been verified. */
 export interface VerifiedMessage extends LoggedMessage {
-  /** The key that signed it, in hexadecimal; `undefined` if it was appended without one ({@link appendMessages}). */
+  /**
+   * The signer's public key in hexadecimal; `undefined` if the message was appended unsigned ({@link appendMessages}).
+   */
   readonly client: string | undefined;
 }
 
 /** What a {@link BroadcastReader} reads from, and where it starts. */
 export interface ReaderOptions {
+  /** The network to verify against, from its genesis. */
   readonly trust: Trust;
   /** URLs of any hosts of the network. None of them is trusted. */
   readonly servers: readonly string[];
@@ -26,20 +29,20 @@ export interface ReaderOptions {
    * from now on. Default: 0.
    */
   readonly from?: number | Uint8Array | "now";
-  /** Is told of each answer that does not verify. */
+  /** Called for each response that fails verification. */
   readonly onLie?: (lie: Lie) => void;
 }
 
-/** The next answer, which is requested while the messages of the one before are read. */
-interface Ahead {
-  readonly news: Promise<BatchNews>;
+/** The next poll, which runs while the caller reads the messages of the previous one. */
+interface Prefetch {
+  readonly result: Promise<BatchNews>;
   abort(): void;
 }
 
 /**
- * Reads the totally ordered broadcast from servers that nobody has to trust: every message, its index and its signer
- * follow from batches that the committee certified. While at most f writers lie, no server can forge, repeat, reorder or
- * leave out a message. A server that is silent or lies is replaced.
+ * Reads the totally ordered broadcast from untrusted servers. Every message, its index and its signer are derived from
+ * batches that the committee certified. While at most f writers are Byzantine, no server can forge, repeat, reorder or
+ * omit a message. A silent or dishonest server is replaced.
  */
 export class BroadcastReader {
   readonly #trust: EpochTrust;
@@ -51,7 +54,10 @@ export class BroadcastReader {
   #next: number;
   #isReading = false;
 
-  /** Throws MALFORMED_POSITION if `from` is neither an index, nor `now`, nor a saved position of this network. */
+  /**
+   * Throws NO_SERVER if `servers` is empty, and MALFORMED_POSITION if `from` is not an index, `now`, or a saved
+   * position of this network.
+   */
   constructor({ trust, servers, from = 0, onLie }: ReaderOptions) {
     if (servers.length === 0) throw new CodedError("NO_SERVER", "no server is named");
     this.#trust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
@@ -65,14 +71,15 @@ export class BroadcastReader {
     )
       throw new CodedError("MALFORMED_POSITION", "expected an index, now, or a saved position");
     this.#from = from;
-    this.#next = from instanceof Uint8Array ? this.#placeOf(from).next : from === "now" ? 0 : from;
+    this.#next =
+      from instanceof Uint8Array ? this.#parsePosition(from).next : from === "now" ? 0 : from;
   }
 
-  #placeOf(position: Uint8Array): { readonly epoch: number; readonly next: number } {
-    const place = Listener.placeOf(position);
-    if (place.ok && place.value.group === this.#trust.network.group) return place.value;
-    const why = place.ok ? "it is of another network" : place.error.detail;
-    throw new CodedError("MALFORMED_POSITION", `this is no position to continue from: ${why}`);
+  #parsePosition(position: Uint8Array): { readonly epoch: number; readonly next: number } {
+    const parsed = Listener.placeOf(position);
+    if (parsed.ok && parsed.value.group === this.#trust.network.group) return parsed.value;
+    const reason = parsed.ok ? "it is of another network" : parsed.error.detail;
+    throw new CodedError("MALFORMED_POSITION", `this is no position to continue from: ${reason}`);
   }
 
   /** Index of the next message. With `now` it is 0 until the first message is read. */
@@ -81,8 +88,8 @@ export class BroadcastReader {
   }
 
   /**
-   * Where the reader is: after the last message that {@link messages} yielded. Another reader continues there. `undefined`
-   * until it has reached its first message.
+   * An opaque cursor after the last message that {@link messages} yielded. Pass it as `from` to resume there with
+   * another reader. `undefined` until the reader has reached its first message.
    */
   get position(): Uint8Array | undefined {
     const listener = this.#listener;
@@ -92,11 +99,13 @@ export class BroadcastReader {
   }
 
   /**
-   * Yields messages in their order, old ones and then each new one, until `signal` aborts. After an error or a `break`,
-   * another call goes on at the next message. Throws `NoHonestServerError` if no server gives an answer that verifies,
-   * `CodedError` with HISTORY_GONE if the first message is no longer stored, `StaleError` with REFOUNDED and `ForkError`
-   * if the history that was read is void, `CodedError` with EXECUTION_FAILED if this release cannot execute a batch,
-   * and with UPGRADE_REQUIRED at an epoch whose protocol version this release lacks.
+   * Yields the stored messages in order, and then each new one, until `signal` aborts. After an error or a `break`,
+   * another call resumes at the next message.
+   *
+   * Throws `NoHonestServerError` if no server's response verifies. Throws `StaleError` (REFOUNDED) or `ForkError` if
+   * the history that was read is no longer valid. Throws `CodedError` with HISTORY_GONE if the first message is no
+   * longer stored, EXECUTION_FAILED if this release cannot execute a batch, UPGRADE_REQUIRED at an epoch whose protocol
+   * version this release lacks, and BUSY if another call is still running.
    */
   async *messages(signal?: AbortSignal): AsyncGenerator<VerifiedMessage> {
     if (this.#isReading) throw new CodedError("BUSY", "this reader is being read already");
@@ -104,7 +113,7 @@ export class BroadcastReader {
     const stop = stopWith(signal);
     try {
       await this.#skips.learn(stop.signal);
-      this.#listener ??= await this.#begin(stop.signal);
+      this.#listener ??= await this.#createListener(stop.signal);
       // The caller may have left the loop in the middle of a batch.
       if (this.#next < this.#listener.next) this.#listener.undo();
       try {
@@ -112,7 +121,7 @@ export class BroadcastReader {
       } catch (error) {
         if (!(error instanceof CodedError && error.code === "HISTORY_GONE")) throw error;
       }
-      this.#listener = await this.#beginLater(this.#listener, stop.signal);
+      this.#listener = await this.#skipToSnapshot(this.#listener, stop.signal);
       yield* this.#read(this.#listener, stop.signal);
     } catch (error) {
       if (signal?.aborted !== true) throw error;
@@ -126,64 +135,66 @@ export class BroadcastReader {
   async *#read(listener: Listener, signal: AbortSignal): AsyncGenerator<VerifiedMessage> {
     for await (const batch of this.#batches(listener, signal)) {
       const first = listener.next;
-      yield* this.#messagesOf(await this.#skips.feed(listener, batch, signal), first);
+      yield* this.#unpack(await this.#skips.feed(listener, batch, signal), first);
     }
   }
 
-  *#messagesOf(heard: readonly HeardMessages[], first: number): Generator<VerifiedMessage> {
+  *#unpack(delivered: readonly HeardMessages[], first: number): Generator<VerifiedMessage> {
     let index = first;
-    for (const { segment, client } of heard)
+    for (const { segment, client } of delivered)
       for (const view of messagesOf(segment)) {
-        const isWanted = index++ >= this.#next;
-        if (!isWanted) continue;
+        const isRequested = index++ >= this.#next;
+        if (!isRequested) continue;
         this.#next = index;
-        // A view would keep the whole answer in memory for as long as the caller keeps the message.
+        // A view would keep the whole response in memory for as long as the caller keeps the message.
         yield { index: index - 1, bytes: view.slice(), client };
       }
   }
 
-  /** Yields the certified batches after the listener's last one, through all epochs. The caller has it take each. */
+  /**
+   * Yields the certified batches after the listener's last one, across epochs. The caller feeds each to the listener.
+   */
   async *#batches(listener: Listener, signal: AbortSignal): AsyncGenerator<AcceptedBatch> {
-    refuseUnsupported(listener);
-    let ahead = this.#ask(listener, signal);
+    throwIfUnsupported(listener);
+    let prefetch = this.#poll(listener, signal);
     try {
       for (;;) {
-        const batches = batchesIn(await ahead.news);
+        const batches = batchesIn(await prefetch.result);
         const last = batches.at(-1);
-        if (last !== undefined) ahead = this.#ask({ network: listener.network, last }, signal);
+        if (last !== undefined) prefetch = this.#poll({ network: listener.network, last }, signal);
         for (const batch of batches) {
           if (listener.isOver) break;
           yield batch;
         }
         if (last !== undefined && !this.#isAtEnd(listener)) continue;
-        ahead.abort();
-        await this.#enterNext(listener, signal);
-        refuseUnsupported(listener);
-        ahead = this.#ask(listener, signal);
+        prefetch.abort();
+        await this.#enterNextEpoch(listener, signal);
+        throwIfUnsupported(listener);
+        prefetch = this.#poll(listener, signal);
       }
     } finally {
-      ahead.abort();
+      prefetch.abort();
     }
   }
 
-  #ask({ network, last }: ReaderPlace, signal: AbortSignal, isWaiting = true): Ahead {
+  #poll({ network, last }: ReaderPlace, signal: AbortSignal, isWaiting = true): Prefetch {
     const stop = stopWith(signal);
-    const news = this.#source
+    const result = this.#source
       .after({ network, last }, { signal: stop.signal, isWaiting })
       .finally(() => stop.end());
-    // It may fail while the caller still reads the messages before, and is awaited later.
-    news.catch(() => undefined);
-    return { news, abort: () => stop.abort() };
+    // The poll may fail while the caller still reads earlier messages. It is awaited later.
+    result.catch(() => undefined);
+    return { result, abort: () => stop.abort() };
   }
 
-  /** Whether the listener has read all that its epoch ordered. */
+  /** Whether the listener has executed every batch of its epoch. */
   #isAtEnd({ network, last, isOver }: Listener): boolean {
     const end = nextAfter(this.#trust.network, network)?.parent?.at.commit.index;
     return isOver || last.index >= (end ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Goes on in the next epoch if this one is over. */
-  async #enterNext(listener: Listener, signal: AbortSignal): Promise<void> {
+  /** Moves the listener to the next epoch if its current one has ended. */
+  async #enterNextEpoch(listener: Listener, signal: AbortSignal): Promise<void> {
     if (!this.#isAtEnd(listener)) return;
     const next = () => nextAfter(this.#trust.network, listener.network);
     await this.#source.learnEpochs(() => next() !== undefined, signal);
@@ -195,33 +206,30 @@ export class BroadcastReader {
     throw new ForkError(detail, []);
   }
 
-  /** Returns a listener at or before the first wanted message. */
-  async #begin(signal: AbortSignal): Promise<Listener> {
+  /** Returns a listener at or before the first requested message. */
+  async #createListener(signal: AbortSignal): Promise<Listener> {
     const from = this.#from;
-    if (from instanceof Uint8Array) return this.#restored(from, signal);
+    if (from instanceof Uint8Array) return this.#restore(from, signal);
     const { network, verifier } = this.#trust;
     const start = Listener.atGenesis(network, verifier);
-    return from === "now" ? this.#atPresent(start, signal) : start;
+    return from === "now" ? this.#catchUp(start, signal) : start;
   }
 
-  /**
-   * Returns a listener at the newest certified state, if no message that is wanted was ordered between `before` and that
-   * state.
-   */
-  async #beginLater(before: Listener, signal: AbortSignal): Promise<Listener> {
+  /** Returns a listener at the newest certified snapshot, provided that this skips no requested message. */
+  async #skipToSnapshot(previous: Listener, signal: AbortSignal): Promise<Listener> {
     const later = await this.#atSnapshot(signal);
-    const valid = before.stillValidIn(this.#trust.network);
+    const valid = previous.stillValidIn(this.#trust.network);
     if (!valid.ok) throw new StaleError("REFOUNDED", valid.error.detail);
     if (later !== undefined && later.next <= this.#next) return later;
-    const why =
+    const reason =
       later === undefined
         ? "no server proves a later state to start from"
         : `start at message ${later.next} or later`;
-    throw new CodedError("HISTORY_GONE", `message ${this.#next} is no longer stored: ${why}`);
+    throw new CodedError("HISTORY_GONE", `message ${this.#next} is no longer stored: ${reason}`);
   }
 
-  async #restored(position: Uint8Array, signal: AbortSignal): Promise<Listener> {
-    const { epoch } = this.#placeOf(position);
+  async #restore(position: Uint8Array, signal: AbortSignal): Promise<Listener> {
+    const { epoch } = this.#parsePosition(position);
     const network = () => epochOf(this.#trust.network, epoch);
     await this.#source.learnEpochs(() => network() !== undefined, signal);
     const known = network();
@@ -233,32 +241,32 @@ export class BroadcastReader {
   async #atSnapshot(signal: AbortSignal): Promise<Listener | undefined> {
     await mostOf(
       this.#pool.order,
-      (server, over) => this.#trust.advance(server, { signal: over }),
+      (server, requestSignal) => this.#trust.advance(server, { signal: requestSignal }),
       signal,
     );
     return listenerAtSnapshot(this.#pool, this.#trust, signal);
   }
 
-  /** Reads on, from the newest certified state if there is one, until a server has nothing more. */
-  async #atPresent(start: Listener, signal: AbortSignal): Promise<Listener> {
+  /** Catches up, from the newest certified snapshot if there is one, until a server has no more batches. */
+  async #catchUp(start: Listener, signal: AbortSignal): Promise<Listener> {
     const listener = (await this.#atSnapshot(signal)) ?? start;
     for (;;) {
-      refuseUnsupported(listener);
-      const news = await this.#ask(listener, signal, false).news;
-      for (const batch of batchesIn(news))
+      throwIfUnsupported(listener);
+      const result = await this.#poll(listener, signal, false).result;
+      for (const batch of batchesIn(result))
         if (!listener.isOver) await this.#skips.feed(listener, batch, signal);
-      if (this.#isAtEnd(listener)) await this.#enterNext(listener, signal);
-      else if (news.kind === "nothing") break;
+      if (this.#isAtEnd(listener)) await this.#enterNextEpoch(listener, signal);
+      else if (result.kind === "nothing") break;
     }
     this.#next = listener.next;
     return listener;
   }
 }
 
-function batchesIn(news: BatchNews): readonly AcceptedBatch[] {
-  return news.kind === "batches" ? news.batches : [];
+function batchesIn(result: BatchNews): readonly AcceptedBatch[] {
+  return result.kind === "batches" ? result.batches : [];
 }
 
-function refuseUnsupported({ unsupported }: Listener): void {
+function throwIfUnsupported({ unsupported }: Listener): void {
   if (unsupported !== undefined) throw new CodedError(unsupported.code, unsupported.detail);
 }

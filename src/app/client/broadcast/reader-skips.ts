@@ -5,10 +5,10 @@ import type { SkipLeaf } from "../../../core/mirror/index.ts";
 import type { HeardMessages, Listener } from "../../../core/replica/index.ts";
 import { type EpochTrust, fetchSkips, type ServerPool } from "../trees/index.ts";
 
-/** How often, and at which interval in milliseconds, a reader asks whether the network skipped what failed here. */
+/** How often, and at what interval, a reader checks whether the network skipped a batch part that failed locally. */
 const confirmation = { attempts: 20, intervalMs: 500 } as const;
 
-/** The certified skips that a broadcast reader knows of. They decide which records of clients have indexes. */
+/** The certified skips that a broadcast reader knows. They determine which client records get message indexes. */
 export class ReaderSkips {
   readonly #pool: ServerPool;
   readonly #trust: EpochTrust;
@@ -20,7 +20,7 @@ export class ReaderSkips {
     this.#trust = trust;
   }
 
-  /** Asks all servers. */
+  /** Fetches the certified skips from all servers. */
   async learn(signal: AbortSignal): Promise<void> {
     await fetchSkips(this.#pool.order, {
       trust: this.#trust,
@@ -37,8 +37,8 @@ export class ReaderSkips {
   }
 
   /**
-   * Has the listener take a batch. If its execution fails, waits until the certified log shows that the hosts skipped
-   * the same. Throws EXECUTION_FAILED if it does not.
+   * Feeds a batch to the listener. If execution fails, waits until the transparency log shows that the hosts skipped
+   * the same part. Throws EXECUTION_FAILED if it does not.
    */
   async feed(
     listener: Listener,

@@ -12,29 +12,29 @@ const offerTimeoutMs = 5000;
 type Offer = SnapshotRef & { readonly epoch: number };
 
 /**
- * Returns a listener at the beginning of the newest epoch whose state a quorum certified; `undefined` if no server
- * proves that there is one. It fetches only the parts of that state that concern messages and the committee.
+ * Returns a listener at the start of the newest epoch whose snapshot a quorum certified; `undefined` if no server
+ * proves one. Fetches only the pieces of the snapshot that concern messages and the committee.
  */
 export async function listenerAtSnapshot(
   pool: ServerPool,
   trust: EpochTrust,
   signal: AbortSignal,
 ): Promise<Listener | undefined> {
-  const offer = await newestOffer(pool, trust, signal);
+  const offer = await fetchNewestOffer(pool, trust, signal);
   if (offer === undefined) return undefined;
   const fetch = (ref: SnapshotRef): Promise<Uint8Array> => fetchPiece(pool, ref, signal);
-  const list = readable(readSnapshotList(await fetch(offer)));
+  const list = expectReadable(readSnapshotList(await fetch(offer)));
   const network = defined(epochOf(trust.network, offer.epoch), "a verified offer names an epoch");
   const isNeeded = (entry: SnapshotEntry): boolean => isHeard(entry, network.group);
-  const found = await new HeardPieces(list.pieces, fetch, isNeeded).read();
+  const needed = await new SnapshotScanner(list.pieces, fetch, isNeeded).read();
   const isSlice = ([key]: SnapshotEntry): boolean => spaceOf(key).space === "";
-  const state = Buffer.concat(found.filter(isSlice).map(([, slice]) => slice));
-  const entries = found.filter((entry) => !isSlice(entry));
-  return readable(Listener.atEpoch(network, trust.verifier, { state, entries }));
+  const state = Buffer.concat(needed.filter(isSlice).map(([, slice]) => slice));
+  const entries = needed.filter((entry) => !isSlice(entry));
+  return expectReadable(Listener.atEpoch(network, trust.verifier, { state, entries }));
 }
 
-/** A quorum vouches for these bytes, so a fault means that this release cannot read them. */
-function readable<T>(result: Result<T>): T {
+/** A quorum certified these bytes, so a parse error means that this release cannot read them. */
+function expectReadable<T>(result: Result<T>): T {
   if (result.ok) return result.value;
   const { code, detail } = result.error;
   if (code === "UPGRADE_REQUIRED") throw new CodedError(code, detail);
@@ -44,18 +44,21 @@ function readable<T>(result: Result<T>): T {
   );
 }
 
-async function newestOffer(
+async function fetchNewestOffer(
   pool: ServerPool,
   trust: EpochTrust,
   signal: AbortSignal,
 ): Promise<Offer | undefined> {
-  const offersOf = async (server: string, over: AbortSignal): Promise<readonly Offer[]> => {
-    const options = { timeoutMs: offerTimeoutMs, signal: over };
+  const fetchOffers = async (
+    server: string,
+    requestSignal: AbortSignal,
+  ): Promise<readonly Offer[]> => {
+    const options = { timeoutMs: offerTimeoutMs, signal: requestSignal };
     const wire = await askBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
     const offer = verifyOffer(trust, wire);
     return offer.ok ? [offer.value] : [];
   };
-  const offers = (await mostOf(pool.order, offersOf, signal)).flat();
+  const offers = (await mostOf(pool.order, fetchOffers, signal)).flat();
   return offers.sort((a, b) => b.epoch - a.epoch)[0];
 }
 
@@ -64,24 +67,29 @@ function fetchPiece(
   { digest, bytes }: SnapshotRef,
   signal: AbortSignal,
 ): Promise<Uint8Array> {
-  return pool.first("a piece of the certified state", async (server, over) => {
+  return pool.first("a piece of the certified state", async (server, requestSignal) => {
     signal.throwIfAborted();
     const url = `${server}/.smalti/state/${digest}?bytes=${bytes}`;
-    const answer = await askBytes(url, bytes, { timeoutMs: pool.timeoutMs, signal: over });
-    return sha256(answer) === digest ? ok(answer) : wrong("a piece of the state has other bytes");
+    const response = await askBytes(url, bytes, {
+      timeoutMs: pool.timeoutMs,
+      signal: requestSignal,
+    });
+    return sha256(response) === digest
+      ? ok(response)
+      : wrong("a piece of the state has other bytes");
   });
 }
 
 /**
- * Finds the needed entries of a snapshot. Its pieces are in the order of their keys, so pieces between two with entries
- * of one unneeded kind are never fetched: nearly all of them hold directories.
+ * Finds the needed entries of a snapshot by bisection. The pieces are sorted by key, so those between two entries of
+ * the same unneeded key space are never fetched. Nearly all of these hold directories.
  */
-class HeardPieces {
+class SnapshotScanner {
   readonly #pieces: readonly SnapshotRef[];
   readonly #fetch: (ref: SnapshotRef) => Promise<Uint8Array>;
   readonly #isNeeded: (entry: SnapshotEntry) => boolean;
-  /** Bound: one call: the entries that a reader of the broadcast needs; it continues with them. */
-  readonly #found: (readonly [number, readonly SnapshotEntry[]])[] = [];
+  /** Piece index and its needed entries. Bound: the entries that a broadcast reader needs; lives for one call. */
+  readonly #entriesByPiece: (readonly [number, readonly SnapshotEntry[]])[] = [];
 
   constructor(
     pieces: readonly SnapshotRef[],
@@ -97,16 +105,16 @@ class HeardPieces {
   async read(): Promise<readonly SnapshotEntry[]> {
     const end = this.#pieces.length - 1;
     const first = await this.#load(0);
-    if (end > 0) await this.#between({ at: 0, key: first.last }, await this.#end(end));
-    return this.#found.sort(([a], [b]) => a - b).flatMap(([, entries]) => entries);
+    if (end > 0) await this.#bisect({ at: 0, key: first.last }, await this.#loadUpperBound(end));
+    return this.#entriesByPiece.sort(([a], [b]) => a - b).flatMap(([, entries]) => entries);
   }
 
-  async #end(at: number): Promise<{ readonly at: number; readonly key: string }> {
+  async #loadUpperBound(at: number): Promise<{ readonly at: number; readonly key: string }> {
     return { at, key: (await this.#load(at)).first };
   }
 
-  /** Reads the pieces between two, given the last key before and the first key after them. */
-  async #between(
+  /** Reads the pieces strictly between two others, given the last key before and the first key after them. */
+  async #bisect(
     from: { readonly at: number; readonly key: string },
     to: { readonly at: number; readonly key: string },
   ): Promise<void> {
@@ -114,14 +122,14 @@ class HeardPieces {
     if (to.at - from.at < 2 || (space === after.space && !isNeeded)) return;
     const at = Math.floor((from.at + to.at) / 2);
     const { first, last } = await this.#load(at);
-    await this.#between(from, { at, key: first });
-    await this.#between({ at, key: last }, to);
+    await this.#bisect(from, { at, key: first });
+    await this.#bisect({ at, key: last }, to);
   }
 
   async #load(at: number): Promise<{ readonly first: string; readonly last: string }> {
     const ref = defined(this.#pieces[at], "a snapshot has pieces");
-    const entries = readable(readPiece(await this.#fetch(ref)));
-    this.#found.push([at, entries.filter(this.#isNeeded)]);
+    const entries = expectReadable(readPiece(await this.#fetch(ref)));
+    this.#entriesByPiece.push([at, entries.filter(this.#isNeeded)]);
     return { first: entries[0]?.[0] ?? "", last: entries.at(-1)?.[0] ?? "" };
   }
 }

@@ -35,12 +35,12 @@ export function createHash(_: "sha256"): {
 
 export function createPublicKey({ key }: { readonly key: { readonly x: string } }): KeyObject {
   const base64 = key.x.replaceAll("-", "+").replaceAll("_", "/");
-  return { raw: Uint8Array.from(atob(base64), (letter) => letter.charCodeAt(0)) };
+  return { raw: Uint8Array.from(atob(base64), (character) => character.charCodeAt(0)) };
 }
 
 /**
- * Gives OpenSSL's verdicts: checks [S]B = R + [k]A, without the cofactor. RFC 8032 §5.1.7 also allows the equation with
- * it, by which the library's own `verify` accepts signatures that hosts refuse.
+ * Accepts exactly what OpenSSL accepts: checks [S]B = R + [k]A, without the cofactor. RFC 8032 §5.1.7 also allows the
+ * cofactored equation, with which the library's own `verify` accepts signatures that hosts reject.
  */
 // biome-ignore lint/complexity/useMaxParams: the platform's own signature
 export function verify(
@@ -51,13 +51,13 @@ export function verify(
 ): boolean {
   const { BASE, Fn } = ed25519.Point;
   const [r, s] = [signature.subarray(0, 32), bytesToNumberLE(signature.subarray(32))];
-  const a = pointOf(key.raw);
+  const a = decodePoint(key.raw);
   if (a === undefined || s >= Fn.ORDER) return false;
   const k = Fn.create(bytesToNumberLE(sha512(concatBytes([r, key.raw, message]))));
   return equalBytes(BASE.multiplyUnsafe(s).subtract(a.multiplyUnsafe(k)).toBytes(), r);
 }
 
-function pointOf(bytes: Uint8Array): typeof ed25519.Point.BASE | undefined {
+function decodePoint(bytes: Uint8Array): typeof ed25519.Point.BASE | undefined {
   try {
     return ed25519.Point.fromBytes(bytes);
   } catch {

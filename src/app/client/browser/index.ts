@@ -1,6 +1,9 @@
 /**
- * Verification for web pages (`smalti/client`): checks a file's bytes against the genesis without trusting a server and
- * without Node. The page supplies the genesis.
+ * Verification for web pages (`smalti/client`). It checks files, proofs and evidence against a genesis that the page
+ * supplies, without trusting a server and without Node.
+ *
+ * Start with {@link genesisOf} and {@link fetchVerified}. The `check…` functions verify what the page has fetched
+ * itself. `crypto.ts` replaces `node:crypto` in bundles.
  *
  * @packageDocumentation
  */
@@ -27,19 +30,19 @@ import {
 export type { Entry, Leaf } from "../../../core/mirror/index.ts";
 export type { Consistent, Network, ProvenPath, Result, Verdict };
 
-/** Parses and checks a genesis. Throws GENESIS_*, RULE_*. */
+/** Parses and validates the text of a genesis. Throws GENESIS_*, RULE_*. */
 export function genesisOf(text: string): Network {
   return readGenesis(text, "genesis", [dagForVerifiers, ...votingForVerifiers]);
 }
 
-/** Does the same for a page that also judges evidence, which needs more code. */
+/** Like {@link genesisOf}, for a page that also calls {@link judgeEvidence}. It adds code to the bundle. */
 export function genesisForJudges(text: string): Network {
   return readGenesis(text, "genesis", [dagForJudges, ...votingForJudges]);
 }
 
 /**
- * Judges a proof of misbehaviour, as hosts serve it below `/.smalti/evidence`. The network must come from
- * {@link genesisForJudges}. Faults: MALFORMED_*, NOT_PROVEN.
+ * Verifies evidence of misbehaviour, as hosts serve it below `/.smalti/evidence`. The network must come from {@link
+ * genesisForJudges}. Faults: MALFORMED_*, NOT_PROVEN.
  */
 export function judgeEvidence(network: Network, evidence: Uint8Array): Result<Verdict> {
   return judge(evidence, { network, verifier: new Ed25519Verifier() });
@@ -51,24 +54,24 @@ export function judgeEvidence(network: Network, evidence: Uint8Array): Result<Ve
  */
 export async function followEpochs(network: Network, server: string): Promise<Network> {
   const verifier = new Ed25519Verifier();
-  for (let now = network; ; ) {
-    const url = `${server}/.smalti/epochs?group=${now.group}&from=${now.epoch}`;
-    const hops = read(await answerOf(url, limits.syncBytesMax), hopsShape, "hops");
-    const next = walkHops({ network: now, verifier }, hops.ok ? hops.value : []);
-    if (next.epoch === now.epoch) return now;
-    now = withDagNames(next);
+  for (let current = network; ; ) {
+    const url = `${server}/.smalti/epochs?group=${current.group}&from=${current.epoch}`;
+    const hops = read(await fetchBytes(url, limits.syncBytesMax), hopsShape, "hops");
+    const next = walkHops({ network: current, verifier }, hops.ok ? hops.value : []);
+    if (next.epoch === current.epoch) return current;
+    current = withDagNames(next);
   }
 }
 
-/** Time without a byte after which a request is given up, milliseconds. */
+/** Idle timeout of a request, milliseconds. */
 const timeoutMs = 15_000;
 
-/** Reads an answer, and one byte more than `most` at the most: a server that lies may never end. */
-async function answerOf(url: string, most: number): Promise<Uint8Array> {
+/** Fetches a response body, and stops after `bytesMax` + 1 bytes: a dishonest server may send forever. */
+async function fetchBytes(url: string, bytesMax: number): Promise<Uint8Array> {
   const stop = new AbortController();
-  const late = (): void =>
+  const onTimeout = (): void =>
     stop.abort(new CodedError("SILENT", `${url}: no byte within ${timeoutMs} ms`));
-  let timer = setTimeout(late, timeoutMs);
+  let timer = setTimeout(onTimeout, timeoutMs);
   const pieces: Uint8Array[] = [];
   let length = 0;
   try {
@@ -76,17 +79,17 @@ async function answerOf(url: string, most: number): Promise<Uint8Array> {
     const reader = body?.getReader();
     for (let next = await reader?.read(); next?.value; next = await reader?.read()) {
       clearTimeout(timer);
-      timer = setTimeout(late, timeoutMs);
+      timer = setTimeout(onTimeout, timeoutMs);
       length += next.value.length;
       pieces.push(next.value);
-      if (length <= most) continue;
+      if (length <= bytesMax) continue;
       stop.abort();
       break;
     }
   } finally {
     clearTimeout(timer);
   }
-  return concatBytes(pieces).subarray(0, most + 1);
+  return concatBytes(pieces).subarray(0, bytesMax + 1);
 }
 
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
@@ -96,12 +99,18 @@ export function checkProof(network: Network, proof: string): Result<ProvenPath> 
   return checkPathProof({ network, verifier: new Ed25519Verifier() }, proof);
 }
 
-/** Verifies that one checkpoint's log is a prefix of another's. Faults: those of the proof, INCONSISTENT. */
+/**
+ * Verifies a consistency proof: one checkpoint's transparency log is a prefix of another's. Faults: those of {@link
+ * checkProof}, INCONSISTENT.
+ */
 export function checkGrowth(network: Network, proof: string): Result<Consistent> {
   return checkConsistency({ network, verifier: new Ed25519Verifier() }, proof);
 }
 
-/** Verifies that the bytes are the file at `path`, by a proof about it. Also faults: OTHER_PATH, OTHER_BYTES. */
+/**
+ * Verifies with a path proof that `bytes` are the file at `path`. Faults: those of {@link checkProof}, OTHER_PATH,
+ * OTHER_BYTES.
+ */
 export function checkFile(
   network: Network,
   proof: string,
@@ -118,9 +127,9 @@ export function checkFile(
 }
 
 /**
- * Fetches a file and its proof from a reader. Returns the file only if it matches the proof, and is of the newest state
- * that the reader can prove. `maxAgeS` bounds the seconds since a quorum confirmed that state; without it, a reader can
- * show an old one. Faults: those of {@link checkFile}, NOT_NEWEST, STALE.
+ * Fetches a file and its proof from a server. Returns the file only if it matches the proof and belongs to the newest
+ * state that the server can prove. `maxAgeS` limits the seconds since a quorum confirmed that state; without it, a
+ * server can present an old state. Faults: those of {@link checkFile}, NOT_NEWEST, STALE.
  */
 // biome-ignore lint/complexity/useMaxParams: the fourth one is new, and optional
 export async function fetchVerified(
@@ -130,12 +139,12 @@ export async function fetchVerified(
   { maxAgeS = Number.POSITIVE_INFINITY }: { readonly maxAgeS?: number } = {},
 ): Promise<Result<{ readonly bytes: Uint8Array; readonly proven: ProvenPath }>> {
   const url = path.split("/").map(encodeURIComponent).join("/");
-  const proof = await answerOf(`${server}/.smalti/proof/latest/${url}`, limits.proofBytesMax);
+  const proof = await fetchBytes(`${server}/.smalti/proof/latest/${url}`, limits.proofBytesMax);
   const text = new TextDecoder().decode(proof);
   const first = checkProof(known, text);
-  const isLater = !first.ok && first.error.code === "OTHER_EPOCH";
-  const network = isLater ? await followEpochs(known, server) : known;
-  const claimed = isLater ? checkProof(network, text) : first;
+  const isLaterEpoch = !first.ok && first.error.code === "OTHER_EPOCH";
+  const network = isLaterEpoch ? await followEpochs(known, server) : known;
+  const claimed = isLaterEpoch ? checkProof(network, text) : first;
   if (!claimed.ok) return claimed;
   const { height, leaseS, isNewest, entry } = claimed.value;
   if (!(isNewest || (await isNewestAt(network, server, height))))
@@ -143,14 +152,17 @@ export async function fetchVerified(
   if (Date.now() / 1000 - leaseS > maxAgeS)
     return fail("STALE", `no quorum confirmed state ${height} for ${maxAgeS} s`);
   const size = entry?.kind === "file" ? entry.size : 0;
-  const bytes = await answerOf(`${server}/@${height}/${url}`, size);
+  const bytes = await fetchBytes(`${server}/@${height}/${url}`, size);
   const proven = checkFile(network, text, { path, bytes });
   return proven.ok ? { ok: true, value: { bytes, proven: proven.value } } : proven;
 }
 
-/** Earlier releases prove the newest state by the leaf with which its height began. Their head tells whether it is. */
+/**
+ * Earlier releases prove the newest state by the first log leaf of its height. Their head shows whether it is the
+ * newest.
+ */
 async function isNewestAt(network: Network, server: string, height: number): Promise<boolean> {
-  const bytes = await answerOf(`${server}/.smalti/head`, limits.proofBytesMax);
+  const bytes = await fetchBytes(`${server}/.smalti/head`, limits.proofBytesMax);
   const json: unknown = JSON.parse(new TextDecoder().decode(bytes));
   const head = verifyHead({ network, verifier: new Ed25519Verifier() }, json);
   return head.ok && head.value.height === height;

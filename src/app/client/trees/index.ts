@@ -1,3 +1,13 @@
+/**
+ * The client for trees. It trusts no server, and verifies every response against the genesis. Start with
+ * `read/mirror-client.ts` (`MirrorClient`) and `publish/publish.ts` (`publishChanges`).
+ *
+ * - `read/`: fetches and exports content, and ranks servers by their behaviour (`ServerPool`).
+ * - `publish/`: scans a directory, plans and uploads an update, and waits for its receipt; also embargoed releases.
+ * - `trust/`: follows epochs (`EpochTrust`), detects rollbacks and stale states, checks clocks and evidence.
+ * - `audit/`: samples a mirror's files, and collects the writers' durability reports.
+ */
+
 export {
   type Trust,
   type VerifiedHead,

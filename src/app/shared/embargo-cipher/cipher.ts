@@ -8,8 +8,8 @@ import {
 } from "../../../core/base/index.ts";
 
 /**
- * The content of an embargo: one stream of bytes, encrypted with AES-256 in counter mode. It begins with the number of
- * contents and the digest and size of each, and they follow one another. A key encrypts one stream only.
+ * One blob in the stream of an embargo. The stream is encrypted with AES-256 in counter mode. It starts with the number
+ * of blobs and the digest and size of each; then the blobs follow in that order. A key encrypts only one stream.
  */
 export interface Content {
   readonly digest: Digest;
@@ -18,95 +18,97 @@ export interface Content {
 }
 
 const algorithm = "aes-256-ctr";
-const start: Uint8Array = new Uint8Array(16);
+const initialCounter: Uint8Array = new Uint8Array(16);
 const [countBytes, digestBytes, sizeBytes] = [4, 32, 6];
 const entryBytes = digestBytes + sizeBytes;
 
-/** Length of the stream with these contents. */
-export function sealedBytes(contents: readonly Content[]): number {
-  return contents.reduce((sum, { size }) => sum + entryBytes + size, countBytes);
+/** Length of the stream that holds these blobs. */
+export function sealedBytes(blobs: readonly Content[]): number {
+  return blobs.reduce((sum, { size }) => sum + entryBytes + size, countBytes);
 }
 
-/** Encrypts contents, which `read` returns. */
+/** Encrypts blobs into one stream. `read` supplies the bytes of each. */
 export async function* sealing(
   key: Uint8Array,
-  contents: readonly Content[],
-  read: (content: Content) => AsyncIterable<Uint8Array>,
+  blobs: readonly Content[],
+  read: (blob: Content) => AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {
-  const cipher = createCipheriv(algorithm, key, start);
-  const head = contents.flatMap(({ digest, size }) => [
+  const cipher = createCipheriv(algorithm, key, initialCounter);
+  const header = blobs.flatMap(({ digest, size }) => [
     Buffer.from(digest, "hex"),
     bigEndian(size, sizeBytes),
   ]);
-  yield cipher.update(Buffer.concat([bigEndian(contents.length, countBytes), ...head]));
-  for (const content of contents)
-    for await (const piece of read(content)) yield cipher.update(piece);
+  yield cipher.update(Buffer.concat([bigEndian(blobs.length, countBytes), ...header]));
+  for (const blob of blobs) for await (const piece of read(blob)) yield cipher.update(piece);
 }
 
-/** Bytes that are decrypted at once. With more of them, new memory costs more than the cipher. */
-const decryptedAtOnce = 128 * 1024;
+/** Bytes to decrypt in one step. With more, allocating memory costs more than the cipher. */
+const decryptStepBytes = 128 * 1024;
 
-/** Decrypts such a stream. The caller checks the digests. */
+/** Decrypts the stream of an embargo. The caller verifies the digests. */
 export class SealedReader {
   readonly #pieces: AsyncIterator<Uint8Array>;
-  readonly #cipher: ReturnType<typeof createDecipheriv>;
-  /** The rest of the last piece, and what of it is decrypted already. */
-  #sealed: Uint8Array = new Uint8Array(0);
-  #rest: Uint8Array = new Uint8Array(0);
+  readonly #decipher: ReturnType<typeof createDecipheriv>;
+  /** The rest of the last piece: the part that is still encrypted, and the part that is decrypted but unread. */
+  #ciphertext: Uint8Array = new Uint8Array(0);
+  #plaintext: Uint8Array = new Uint8Array(0);
 
   constructor(key: Uint8Array, pieces: AsyncIterable<Uint8Array>) {
-    this.#cipher = createDecipheriv(algorithm, key, start);
+    this.#decipher = createDecipheriv(algorithm, key, initialCounter);
     this.#pieces = pieces[Symbol.asyncIterator]();
   }
 
   /**
-   * Yields what the stream contains: at most `most` contents. The caller reads each by {@link whole} or {@link next} before
-   * it asks for the next one. Throws MALFORMED_EMBARGO.
+   * Yields the digest and size of each blob, at most `countMax`. The caller must read each blob with {@link readBytes}
+   * or {@link readStream} before it takes the next. Throws MALFORMED_EMBARGO.
    */
-  async *contents(most: number): AsyncGenerator<Content> {
+  async *contents(countMax: number): AsyncGenerator<Content> {
     const count = readBigEndian(await this.whole(countBytes));
-    if (count > most) throw malformed(`it names ${count} contents`);
-    const head = await this.whole(count * entryBytes);
-    for (let at = 0; at < head.length; at += entryBytes) {
-      const digest = toHex(head.subarray(at, at + digestBytes)) as Digest;
-      yield { digest, size: readBigEndian(head.subarray(at + digestBytes, at + entryBytes)) };
+    if (count > countMax) throw malformed(`it names ${count} contents`);
+    const header = await this.whole(count * entryBytes);
+    for (let offset = 0; offset < header.length; offset += entryBytes) {
+      const digest = toHex(header.subarray(offset, offset + digestBytes)) as Digest;
+      yield {
+        digest,
+        size: readBigEndian(header.subarray(offset + digestBytes, offset + entryBytes)),
+      };
     }
   }
 
-  /** Reads the next bytes at once. */
+  /** Decrypts the next `bytes` bytes into one buffer. */
   async whole(bytes: number): Promise<Uint8Array> {
     const pieces: Uint8Array[] = [];
     for await (const piece of this.next(bytes)) pieces.push(piece);
     return Buffer.concat(pieces);
   }
 
-  /** Reads the next bytes. All must be read before the next call. */
+  /** Decrypts the next `bytes` bytes in pieces. The caller must consume all of them before the next call. */
   async *next(bytes: number): AsyncGenerator<Uint8Array> {
-    for (let left = bytes; left > 0; ) {
-      if (this.#rest.length === 0) await this.#decrypt();
-      const taken = this.#rest.subarray(0, left);
-      this.#rest = this.#rest.subarray(taken.length);
-      left -= taken.length;
-      yield taken;
+    for (let remaining = bytes; remaining > 0; ) {
+      if (this.#plaintext.length === 0) await this.#decrypt();
+      const piece = this.#plaintext.subarray(0, remaining);
+      this.#plaintext = this.#plaintext.subarray(piece.length);
+      remaining -= piece.length;
+      yield piece;
     }
   }
 
   async #decrypt(): Promise<void> {
-    if (this.#sealed.length === 0) {
+    if (this.#ciphertext.length === 0) {
       const piece = await this.#pieces.next();
       if (piece.done === true) throw malformed("it ends too early");
-      this.#sealed = piece.value;
+      this.#ciphertext = piece.value;
     }
-    this.#rest = this.#cipher.update(this.#sealed.subarray(0, decryptedAtOnce));
-    this.#sealed = this.#sealed.subarray(decryptedAtOnce);
+    this.#plaintext = this.#decipher.update(this.#ciphertext.subarray(0, decryptStepBytes));
+    this.#ciphertext = this.#ciphertext.subarray(decryptStepBytes);
   }
 
-  /** Lets go of the encrypted stream. */
+  /** Releases the encrypted stream. */
   async close(): Promise<void> {
     await this.#pieces.return?.();
   }
 }
 
-function malformed(why: string): CodedError {
-  return new CodedError("MALFORMED_EMBARGO", `the publisher sealed something else: ${why}`);
+function malformed(reason: string): CodedError {
+  return new CodedError("MALFORMED_EMBARGO", `the publisher sealed something else: ${reason}`);
 }

@@ -1,1 +1,7 @@
+/**
+ * Encrypts and decrypts the content of an embargo, as one AES-256-CTR stream; see `cipher.ts`. The publisher calls
+ * `encryptEmbargo`. Hosts decrypt with `DecryptingReader` (see `app/host/embargo`) once enough writers have revealed
+ * their shares of the key. The secret sharing of that key is in `core/secret`.
+ */
+
 export { type Content, SealedReader, sealedBytes, sealing } from "./cipher.ts";

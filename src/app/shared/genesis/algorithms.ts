@@ -22,22 +22,25 @@ export interface ConsensusChoice {
 /** Returns the algorithm and the fault budget for the genesis of a committee of `n`. Throws USAGE. */
 export function consensusOf(
   n: number,
-  { consensus = dag.name, ...wanted }: ConsensusChoice,
+  { consensus = dag.name, ...choice }: ConsensusChoice,
 ): {
   readonly faults: FaultBudget;
   readonly consensus: { readonly algorithm: string; readonly parameters: unknown };
 } {
-  if (consensus === dag.name) return dagOf(n, wanted);
+  if (consensus === dag.name) return dagOf(n, choice);
   if (consensus !== "pbft" && consensus !== "collector") {
     const known = algorithms.map(({ name }) => name).join(", ");
     throw new ConfigError("USAGE", `--consensus must be one of ${known}, not ${consensus}`);
   }
-  if (wanted.rule !== undefined)
+  if (choice.rule !== undefined)
     throw new ConfigError("USAGE", `--rule applies only to the dag; ${consensus} has one rule`);
-  return votingOf(consensus, n, wanted.f);
+  return votingOf(consensus, n, choice.f);
 }
 
-/** Parses and checks a genesis for any of these algorithms. Throws GENESIS_*, RULE_*. */
+/**
+ * Parses and validates the text of a genesis, for any consensus algorithm of this release. `source` names the text in
+ * errors, for example by its file name. Throws {@link ConfigError} with GENESIS_* or RULE_*.
+ */
 export function parseGenesis(text: string, source: string): LoadedNetwork {
   return readGenesis(text, source, algorithms);
 }

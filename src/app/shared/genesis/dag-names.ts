@@ -18,8 +18,8 @@ export interface DagGenesis {
 }
 
 /**
- * A network with the properties that it had while the DAG was the only algorithm. Reading them throws GENESIS_CONSENSUS
- * if the network runs another one.
+ * A network, as parsed from its genesis. The deprecated properties date from when the DAG was the only consensus
+ * algorithm; reading them throws GENESIS_CONSENSUS if the network runs another one.
  */
 export interface LoadedNetwork extends Network {
   readonly genesis: Genesis & DagGenesis;
@@ -29,12 +29,14 @@ export interface LoadedNetwork extends Network {
   readonly leadersPerRound: number;
 }
 
-/** What answers are verified against: a network from its genesis, and the verifier of signatures. */
+/** The root of trust against which responses are verified: a network from its genesis, and a signature verifier. */
 export interface LoadedTrust extends Trust {
   readonly network: LoadedNetwork;
 }
 
-/** Adds the deprecated properties to a network and its genesis. Copies and JSON of them stay as they were. */
+/**
+ * Adds the deprecated properties to a network and its genesis. They are not enumerable, so copies and JSON omit them.
+ */
 export function withDagNames(network: Network): LoadedNetwork {
   const { genesis, consensus } = network;
   defineGetters(genesis, {
@@ -42,7 +44,7 @@ export function withDagNames(network: Network): LoadedNetwork {
     leadersPerRound: () => parametersOf(genesis).leadersPerRound,
   });
   const setting = (): DagSetting =>
-    dagSettingOf(consensus.configured) ?? refuse(consensus.configured.algorithm.name);
+    dagSettingOf(consensus.configured) ?? throwNotDag(consensus.configured.algorithm.name);
   defineGetters(network, {
     rule: () => setting().rule,
     leadersPerRound: () => setting().leadersPerRound,
@@ -50,18 +52,18 @@ export function withDagNames(network: Network): LoadedNetwork {
   return network as LoadedNetwork;
 }
 
-function defineGetters(on: object, getters: Readonly<Record<string, () => unknown>>): void {
+function defineGetters(target: object, getters: Readonly<Record<string, () => unknown>>): void {
   // Networks of several epochs share one genesis, which then gets its properties again.
   for (const [name, get] of Object.entries(getters))
-    Object.defineProperty(on, name, { get, enumerable: false, configurable: true });
+    Object.defineProperty(target, name, { get, enumerable: false, configurable: true });
 }
 
 function parametersOf({ consensus }: Genesis): DagParameters {
   const parameters = dagParametersOf(consensus.parameters);
-  return parameters.ok ? parameters.value : refuse(consensus.algorithm);
+  return parameters.ok ? parameters.value : throwNotDag(consensus.algorithm);
 }
 
-function refuse(algorithm: string): never {
+function throwNotDag(algorithm: string): never {
   throw new ConfigError(
     "GENESIS_CONSENSUS",
     `the network runs ${algorithm}, which has neither a commit rule nor leaders per round; read faults and consensus instead`,

@@ -49,12 +49,12 @@ const common = {
   ),
   /** Founding documents of the groups followed through splits, oldest first; base64. */
   splits: v.optional(v.array(v.string()), []),
-  /** Hops out of the epochs before those splits, in order; base64. */
+  /** The hops (epoch-change proofs) out of the epochs before those splits, in order; base64. */
   epochs: v.optional(v.array(v.string()), []),
 };
 
 /** Version 1, which supported only the DAG. */
-const dagOnly = v.pipe(
+const genesisV1 = v.pipe(
   v.strictObject({
     version: v.literal(1),
     ...common,
@@ -68,7 +68,7 @@ const dagOnly = v.pipe(
   })),
 );
 
-const current = v.pipe(
+const genesisV2 = v.pipe(
   v.strictObject({
     version: v.literal(2),
     ...common,
@@ -78,7 +78,7 @@ const current = v.pipe(
   v.transform(({ version: _, ...genesis }) => genesis),
 );
 
-const genesisSchema = v.variant("version", [dagOnly, current]);
+const genesisSchema = v.variant("version", [genesisV1, genesisV2]);
 
 /** Parses and checks a genesis that names one of `algorithms`. Throws GENESIS_*, RULE_*. */
 export function readGenesis(
@@ -107,15 +107,15 @@ export function readGenesis(
   );
   if (!network.ok) throw new ConfigError(network.error.code, `${source}: ${network.error.detail}`);
   const hops = epochs.map((hop) => fromBase64(hop) ?? new Uint8Array(0));
-  const known = splits.reduce(
-    (parent, split) => fractionIn(inEpochs(parent, hops), split, source),
+  const afterSplits = splits.reduce(
+    (parent, split) => followSplit(followHops(parent, hops), split, source),
     network.value,
   );
-  return withDagNames(inEpochs(known, hops));
+  return withDagNames(followHops(afterSplits, hops));
 }
 
 /** Follows the hops that lead out of a network's epoch, as far as they verify. */
-function inEpochs(from: Network, hops: readonly Uint8Array[]): Network {
+function followHops(from: Network, hops: readonly Uint8Array[]): Network {
   const verifier = new Ed25519Verifier();
   return hops.reduce((network, wire) => {
     const next = hopTo({ network, verifier }, wire);
@@ -124,7 +124,7 @@ function inEpochs(from: Network, hops: readonly Uint8Array[]): Network {
 }
 
 /** Returns the group that a founding document forms out of a network. Throws GENESIS_SPLIT. */
-function fractionIn(parent: Network, split: string, source: string): Network {
+function followSplit(parent: Network, split: string, source: string): Network {
   const wire = fromBase64(split) ?? new Uint8Array(0);
   const group = readGroup(wire, { network: parent, verifier: new Ed25519Verifier() });
   const fraction = group.ok ? fractionOf(parent, group.value) : group;
@@ -142,18 +142,20 @@ export function splitsIn(text: string): readonly Uint8Array[] {
   return splits.flatMap((split) => fromBase64(String(split)) ?? []);
 }
 
-/** Adds a split to a genesis, so that it follows one of the two groups. `hops` lead out of the epochs before. */
+/**
+ * Adds a split to a genesis, so that it follows one of the two groups. `hops` lead out of the epochs before the split.
+ */
 export function withSplit(text: string, split: Uint8Array, hops: readonly Uint8Array[]): string {
   const json = JSON.parse(text) as { splits?: unknown; epochs?: unknown };
-  const before = Array.isArray(json.splits) ? json.splits : [];
-  const known = Array.isArray(json.epochs) ? json.epochs : [];
-  const epochs = [...new Set([...known, ...hops.map(toBase64)])];
-  const followed = {
+  const earlierSplits = Array.isArray(json.splits) ? json.splits : [];
+  const earlierHops = Array.isArray(json.epochs) ? json.epochs : [];
+  const epochs = [...new Set([...earlierHops, ...hops.map(toBase64)])];
+  const updated = {
     ...json,
     ...(epochs.length === 0 ? {} : { epochs }),
-    splits: [...before, toBase64(split)],
+    splits: [...earlierSplits, toBase64(split)],
   };
-  return `${JSON.stringify(followed, null, 2)}\n`;
+  return `${JSON.stringify(updated, null, 2)}\n`;
 }
 
 /** Parses a writer's entry, as `smalti init -o json` prints it. Throws GENESIS_MALFORMED. */

@@ -4,16 +4,16 @@ import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { SourceError } from "./source.ts";
 
-const outputMax = 256 * 1024 * 1024;
+const outputBytesMax = 256 * 1024 * 1024;
 /** Characters of the error output that a message quotes, from its end. */
-const errorsMax = 1000;
+const errorCharsMax = 1000;
 const hourMs = 60 * 60_000;
 
-/** Hours for a transfer. The programs themselves notice a source that falls silent. */
+/** Time limit of a transfer in hours. The programs detect an idle source themselves. */
 export const transferHoursMax = 24;
 
 /** Variables that belong to one repository (`git rev-parse --local-env-vars`). */
-const ofRepository =
+const repositoryVariables =
   /^GIT_(DIR|WORK_TREE|COMMON_DIR|INDEX_FILE|OBJECT_DIRECTORY|ALTERNATE_OBJECT_DIRECTORIES|QUARANTINE_PATH|NAMESPACE|PREFIX|CONFIG|CONFIG_PARAMETERS|CONFIG_COUNT|SHALLOW_FILE|GRAFT_FILE|REPLACE_REF_BASE|IMPLICIT_WORK_TREE|INTERNAL_SUPER_PREFIX)$/;
 
 interface RunOptions {
@@ -21,34 +21,37 @@ interface RunOptions {
   /** Added to the environment. Unlike arguments, other users of this machine cannot read it. */
   readonly env?: Readonly<Record<string, string>>;
   readonly input?: string | Uint8Array;
-  readonly fine?: readonly number[];
-  /** Takes each line of the output once it is written. The output may then have any length, and is not returned. */
+  /** Exit codes other than 0 that count as success. */
+  readonly allowedExitCodes?: readonly number[];
+  /** Called with each line of the output as it is written. The output may then have any length, and is not returned. */
   readonly onLine?: (line: string) => void;
-  /** Takes each line of the error output. */
+  /** Called with each line of the error output. */
   readonly onErrorLine?: (line: string) => void;
-  /** Hours after which the program is ended, in case its source never ends. */
+  /** Hours after which the program is killed, in case its source sends forever. */
   readonly hoursMax?: number;
 }
 
-/** Returns a program's output. Throws {@link SourceError} with its error output, unless the exit code is `fine`. */
+/**
+ * Returns a program's output. Throws {@link SourceError} with its error output, unless the exit code is 0 or allowed.
+ */
 export async function run(
   command: string,
   args: readonly string[],
   options: RunOptions = {},
 ): Promise<Buffer> {
-  const { fine = [], onLine, onErrorLine, hoursMax = 1 } = options;
+  const { allowedExitCodes = [], onLine, onErrorLine, hoursMax = 1 } = options;
   const child = start(command, args, options);
-  const output = onLine === undefined ? bytesOf(child.stdout, () => child.kill()) : undefined;
+  const output = onLine === undefined ? collectBytes(child.stdout, () => child.kill()) : undefined;
   if (onLine !== undefined) createInterface({ input: child.stdout }).on("line", onLine);
-  const errors = tailOf(child.stderr);
+  const errors = collectTail(child.stderr);
   if (onErrorLine !== undefined) createInterface({ input: child.stderr }).on("line", onErrorLine);
   const [code, signal] = await once(child, "close").catch((error: NodeJS.ErrnoException) => {
     const isMissing = error.code === "ENOENT" && error.syscall?.startsWith("spawn") === true;
     throw new SourceError(`${command}: ${isMissing ? "it is not installed" : error.message}`);
   });
-  if (code === 0 || fine.includes(code)) return output?.() ?? Buffer.alloc(0);
-  const ended = code === null ? `${signal}, after at most ${hoursMax} h` : `exit code ${code}`;
-  throw new SourceError(`${command}: ${errors() || `it ended with ${ended}`}`);
+  if (code === 0 || allowedExitCodes.includes(code)) return output?.() ?? Buffer.alloc(0);
+  const exitStatus = code === null ? `${signal}, after at most ${hoursMax} h` : `exit code ${code}`;
+  throw new SourceError(`${command}: ${errors() || `it ended with ${exitStatus}`}`);
 }
 
 function start(
@@ -57,10 +60,10 @@ function start(
   { cwd, env, input, hoursMax = 1 }: RunOptions,
 ): ChildProcessWithoutNullStreams {
   const git = { GIT_TERMINAL_PROMPT: "0", GIT_CONFIG_NOSYSTEM: "1" };
-  // In a hook of git, the environment names the user's repository, and git would work there.
-  const own = Object.entries(process.env).filter(([name]) => !ofRepository.test(name));
+  // Inside a git hook, the environment points to the user's repository, and git would operate on that.
+  const inherited = Object.entries(process.env).filter(([name]) => !repositoryVariables.test(name));
   const child = spawn(command, args, {
-    env: { ...Object.fromEntries(own), LC_ALL: "C", ...git, ...env },
+    env: { ...Object.fromEntries(inherited), LC_ALL: "C", ...git, ...env },
     ...(cwd === undefined ? {} : { cwd }),
   });
   // The `timeout` of `spawn` would keep this process alive if the program is not installed.
@@ -72,23 +75,23 @@ function start(
   return child;
 }
 
-/** Collects a stream. Calls `onTooMuch` if it is longer than any answer that an import asks for. */
-function bytesOf(stream: Readable, onTooMuch: () => void): () => Buffer {
+/** Collects a stream. Calls `onOverflow` if it is longer than any output that an import needs. */
+function collectBytes(stream: Readable, onOverflow: () => void): () => Buffer {
   const pieces: Buffer[] = [];
   let length = 0;
   stream.on("data", (piece: Buffer) => {
     length += piece.length;
-    if (length > outputMax) onTooMuch();
+    if (length > outputBytesMax) onOverflow();
     else pieces.push(piece);
   });
   return () => Buffer.concat(pieces);
 }
 
 /** Collects the end of a text. */
-function tailOf(stream: Readable): () => string {
+function collectTail(stream: Readable): () => string {
   let text = "";
   stream.on("data", (piece: Buffer) => {
-    text = (text + piece.toString()).slice(-errorsMax);
+    text = (text + piece.toString()).slice(-errorCharsMax);
   });
   return () => text.trim();
 }

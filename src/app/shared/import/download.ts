@@ -14,7 +14,7 @@ export interface Expected {
   readonly sha384?: string;
   readonly sha256?: string;
   readonly sha224?: string;
-  /** Old indices have no other hash than these. Forgers can make two files with the same one, but none to a given file. */
+  /** Old indices have only these hashes. They are broken for collisions, but not for second preimages. */
   readonly sha1?: string;
   readonly md5?: string;
 }
@@ -22,7 +22,7 @@ export interface Expected {
 /** Hash functions by which indices name files, strongest first. */
 export const algorithms = ["sha512", "sha384", "sha256", "sha224", "sha1", "md5"] as const;
 
-/** Returns the strongest hash that an index gives, with its function. */
+/** Returns the strongest hash that an index gives, with its algorithm. */
 export function hashIn(
   expected: Expected,
 ): { readonly algorithm: string; readonly hex: string } | undefined {
@@ -35,13 +35,13 @@ export function hashIn(
 
 /** Whether a local file has the size and hash that an index gives. False if it gives no hash. */
 export async function isAs(file: string, expected: Expected): Promise<boolean> {
-  const wanted = hashIn(expected);
-  if (wanted === undefined) return false;
-  const found = await lstat(file).catch(() => undefined);
-  if (found?.isFile() !== true || found.size !== (expected.size ?? found.size)) return false;
-  const hash = createHash(wanted.algorithm);
+  const expectedHash = hashIn(expected);
+  if (expectedHash === undefined) return false;
+  const stats = await lstat(file).catch(() => undefined);
+  if (stats?.isFile() !== true || stats.size !== (expected.size ?? stats.size)) return false;
+  const hash = createHash(expectedHash.algorithm);
   await pipeline(createReadStream(file), hash);
-  return hash.digest("hex") === wanted.hex;
+  return hash.digest("hex") === expectedHash.hex;
 }
 
 interface DownloadOptions {
@@ -50,85 +50,86 @@ interface DownloadOptions {
   readonly onBytes: (bytes: number) => void;
 }
 
-/** A file that is being written, and may take several answers: a broken transfer goes on where it ended. */
+/** A download in progress. It may span several responses: an interrupted transfer resumes where it stopped. */
 export class Download {
-  readonly #use: DownloadOptions;
+  readonly #options: DownloadOptions;
   readonly #handle: FileHandle;
   #hash: Hash;
   #length = 0;
-  /** Strong entity tag of the bytes so far. Only a part with the same one belongs to them (RFC 9110 §15.3.7.3). */
-  #tag: string | undefined;
+  /** Strong entity tag of the bytes so far. Only a range with the same tag continues them (RFC 9110 §15.3.7.3). */
+  #etag: string | undefined;
 
-  private constructor(handle: FileHandle, use: DownloadOptions) {
+  private constructor(handle: FileHandle, options: DownloadOptions) {
     this.#handle = handle;
-    this.#use = use;
+    this.#options = options;
     this.#hash = this.#newHash();
   }
 
-  static async open(file: string, use: DownloadOptions): Promise<Download> {
-    return new Download(await open(file, "w"), use);
+  static async open(file: string, options: DownloadOptions): Promise<Download> {
+    return new Download(await open(file, "w"), options);
   }
 
-  /** Number of bytes that are there. */
+  /** Number of bytes written so far. */
   get length(): number {
     return this.#length;
   }
 
-  /** Drops the tag, so that the next answer is the whole file. */
+  /** Drops the entity tag, so that the next request is for the whole file. */
   forget(): void {
-    this.#tag = undefined;
+    this.#etag = undefined;
   }
 
-  /** What to ask for: the rest, if the server can tell whether the file is still the same. */
+  /** Options for the next request: only the remaining range, if the server can tell whether the file is unchanged. */
   get asked(): Asked {
-    if (this.#tag === undefined || this.#length === 0) return {};
-    return { headers: { range: `bytes=${this.#length}-`, "if-range": this.#tag } };
+    if (this.#etag === undefined || this.#length === 0) return {};
+    return { headers: { range: `bytes=${this.#length}-`, "if-range": this.#etag } };
   }
 
-  /** Adds the body of an answer. Throws {@link PassingError} if it breaks off. */
-  async take(answer: Answer): Promise<void> {
-    const { statusCode, headers, body } = answer;
-    const tag = typeof headers["etag"] === "string" ? headers["etag"] : undefined;
-    if (statusCode === 206 && !this.#continues(headers["content-range"], tag)) {
-      this.#tag = undefined;
+  /** Writes the body of a response. Throws {@link TransientError} if it is interrupted. */
+  async take(response: Answer): Promise<void> {
+    const { statusCode, headers, body } = response;
+    const etag = typeof headers["etag"] === "string" ? headers["etag"] : undefined;
+    if (statusCode === 206 && !this.#continues(headers["content-range"], etag)) {
+      this.#etag = undefined;
       await body.dump();
-      throw new PassingError(`${this.#use.url} answers with another part than requested`);
+      throw new PassingError(`${this.#options.url} answers with another part than requested`);
     }
-    if (statusCode !== 206) await this.#restart(tag, headers["content-encoding"] !== undefined);
-    for await (const piece of piecesOf(answer)) await this.#add(piece);
+    if (statusCode !== 206) await this.#restart(etag, headers["content-encoding"] !== undefined);
+    for await (const piece of piecesOf(response)) await this.#append(piece);
   }
 
-  #continues(range: string | string[] | undefined, tag: string | undefined): boolean {
-    return tag === this.#tag && String(range).startsWith(`bytes ${this.#length}-`);
+  #continues(range: string | string[] | undefined, etag: string | undefined): boolean {
+    return etag === this.#etag && String(range).startsWith(`bytes ${this.#length}-`);
   }
 
-  async #restart(tag: string | undefined, isCoded: boolean): Promise<void> {
+  async #restart(etag: string | undefined, isEncoded: boolean): Promise<void> {
     await this.#handle.truncate(0);
     this.#length = 0;
     this.#hash = this.#newHash();
-    const isRange = !isCoded && tag?.startsWith("W/") === false;
-    this.#tag = isRange ? tag : undefined;
+    const isResumable = !isEncoded && etag?.startsWith("W/") === false;
+    this.#etag = isResumable ? etag : undefined;
   }
 
-  async #add(piece: Buffer): Promise<void> {
-    const max = this.#use.expected.size ?? this.#use.expected.max ?? Number.POSITIVE_INFINITY;
+  async #append(piece: Buffer): Promise<void> {
+    const max =
+      this.#options.expected.size ?? this.#options.expected.max ?? Number.POSITIVE_INFINITY;
     if (this.#length + piece.length > max)
-      throw new SourceError(`${this.#use.url} is longer than ${max} bytes`);
+      throw new SourceError(`${this.#options.url} is longer than ${max} bytes`);
     await this.#handle.write(piece, 0, piece.length, this.#length);
     this.#hash.update(piece);
     this.#length += piece.length;
-    this.#use.onBytes(piece.length);
+    this.#options.onBytes(piece.length);
   }
 
   /** Throws {@link SourceError} if its content is not as expected. */
   check(): void {
-    const { size } = this.#use.expected;
+    const { size } = this.#options.expected;
     if (size !== undefined && this.#length !== size)
-      throw new SourceError(`${this.#use.url} has ${this.#length} bytes, not ${size}`);
-    const wanted = hashIn(this.#use.expected);
-    if (wanted !== undefined && this.#hash.digest("hex") !== wanted.hex)
+      throw new SourceError(`${this.#options.url} has ${this.#length} bytes, not ${size}`);
+    const expectedHash = hashIn(this.#options.expected);
+    if (expectedHash !== undefined && this.#hash.digest("hex") !== expectedHash.hex)
       throw new SourceError(
-        `${this.#use.url} is not what its index says; the archive may be updating`,
+        `${this.#options.url} is not what its index says; the archive may be updating`,
       );
   }
 
@@ -137,6 +138,6 @@ export class Download {
   }
 
   #newHash(): Hash {
-    return createHash(hashIn(this.#use.expected)?.algorithm ?? "sha256");
+    return createHash(hashIn(this.#options.expected)?.algorithm ?? "sha256");
   }
 }

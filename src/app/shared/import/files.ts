@@ -31,26 +31,26 @@ async function witnessFiles(
   claims: readonly Claim[],
 ): Promise<readonly Mismatch[]> {
   const root = await realpath(directory);
-  const doubts: Mismatch[] = [];
-  for (const claim of claims) doubts.push(...(await witnessFile(root, claim)));
-  return doubts;
+  const mismatches: Mismatch[] = [];
+  for (const claim of claims) mismatches.push(...(await witnessFile(root, claim)));
+  return mismatches;
 }
 
 async function witnessFile(root: string, { path, leaf }: Claim): Promise<readonly Mismatch[]> {
   const file = join(root, path);
-  const found = await lstat(file).catch(() => undefined);
+  const stats = await lstat(file).catch(() => undefined);
   const parent = await realpath(dirname(file)).catch(() => undefined);
-  if (found === undefined || parent !== dirname(file)) return [missing(path)];
+  if (stats === undefined || parent !== dirname(file)) return [missing(path)];
   if (leaf.kind === "link") {
-    const isSame = found.isSymbolicLink() && (await readlink(file)) === leaf.target;
+    const isSame = stats.isSymbolicLink() && (await readlink(file)) === leaf.target;
     return isSame ? [] : [differs(path)];
   }
-  const isAlike =
-    found.isFile() && found.size === leaf.size && hasBit(found.mode) === leaf.executable;
-  return isAlike && (await sha256Of(file)) === leaf.digest ? [] : [differs(path)];
+  const hasSameMetadata =
+    stats.isFile() && stats.size === leaf.size && isExecutable(stats.mode) === leaf.executable;
+  return hasSameMetadata && (await sha256Of(file)) === leaf.digest ? [] : [differs(path)];
 }
 
-const hasBit = (mode: number): boolean => (mode & 0o111) !== 0;
+const isExecutable = (mode: number): boolean => (mode & 0o111) !== 0;
 
 /** Returns the SHA-256 of a file, without reading it into memory. */
 export async function sha256Of(file: string): Promise<string> {
@@ -101,10 +101,10 @@ export class RsyncSource implements Source {
     await mkdir(work, { recursive: true });
     const directory = await mkdtemp(join(work, "rsync-"));
     try {
-      const how = ["--links", "--executability", "--files-from=-", "--from0"];
-      await run("rsync", [...polite, ...how, "--", this.#url, directory], {
+      const flags = ["--links", "--executability", "--files-from=-", "--from0"];
+      await run("rsync", [...polite, ...flags, "--", this.#url, directory], {
         input: claims.map(({ path }) => path).join("\0"),
-        fine: [someMissing, someVanished],
+        allowedExitCodes: [someMissing, someVanished],
         hoursMax: transferHoursMax,
       });
       return await witnessFiles(directory, claims);

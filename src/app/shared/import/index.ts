@@ -1,3 +1,12 @@
+/**
+ * Imports from external archives. A `Source` fetches an archive into a directory for the importer to publish, and lets
+ * each writer verify the importer's claims against the archive itself. Start with `source.ts`, then `open.ts`.
+ *
+ * `apt/`, `git/`, `http/`, `npm/`, `pypi/` and `rsync/` each handle one kind of archive; `files.ts` has the sources for
+ * directories and rsync modules. Among the HTTP-based sources, only `staging.ts` turns a source's paths into local
+ * files, and `ssrf-guard.ts` keeps redirects and links out of the private network.
+ */
+
 export { withoutLogin } from "./login.ts";
 export { savedLogin } from "./netrc.ts";
 export { kindOf, openSource, type SourceOptions, type SourceSpec, sourceKinds } from "./open.ts";

@@ -1,35 +1,35 @@
 import { SourceError, type SourceKind } from "./source.ts";
 
-/** User and password of a source. They are sent to the source only, and enter no record, message or file. */
+/** User and password of a source. They are sent only to the source, and never appear in a record, message or file. */
 export interface Login {
   readonly user: string;
   readonly password: string;
 }
 
 /**
- * Separates user and password from an address, as in `https://user:password@host/`. Throws {@link SourceError} for rsync,
- * which takes a password from its environment.
+ * Separates user and password from a URL, as in `https://user:password@host/`. Throws {@link SourceError} for a
+ * password in a URL that is not HTTP; rsync takes it from the environment.
  */
 export function withoutLogin(
   kind: SourceKind,
   address: string,
 ): { readonly url: string; readonly login?: Login } {
   const url = URL.canParse(address) ? new URL(address) : undefined;
-  const isWeb = url !== undefined && /^https?:$/.test(url.protocol);
+  const isHttp = url !== undefined && /^https?:$/.test(url.protocol);
   if (url === undefined || url.password === "") {
-    if (!isWeb || url.username === "") return { url: address };
-  } else if (!isWeb)
+    if (!isHttp || url.username === "") return { url: address };
+  } else if (!isHttp)
     throw new SourceError(
       `the address of this ${kind} source has a password, which others could read; leave it out${kind === "rsync" ? ", and set RSYNC_PASSWORD" : ""}`,
     );
-  const login = { user: textOf(url.username), password: textOf(url.password) };
+  const login = { user: decodeComponent(url.username), password: decodeComponent(url.password) };
   url.username = "";
   url.password = "";
   return { url: url.href, login };
 }
 
-/** Decodes a part of an address. People also write a percent sign as it is. */
-function textOf(encoded: string): string {
+/** Decodes a component of a URL. Tolerates an unescaped percent sign. */
+function decodeComponent(encoded: string): string {
   try {
     return decodeURIComponent(encoded);
   } catch {
@@ -37,7 +37,7 @@ function textOf(encoded: string): string {
   }
 }
 
-/** The value of the header that HTTP servers expect (RFC 7617). */
+/** The value of the `Authorization` header for HTTP Basic authentication (RFC 7617). */
 export function authorizationOf({ user, password }: Login): string {
   return `Basic ${Buffer.from(`${user}:${password}`).toString("base64")}`;
 }

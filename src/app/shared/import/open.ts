@@ -12,15 +12,15 @@ import { type Source, SourceError, type SourceKind, sourceKinds } from "./source
 
 export { type SourceKind, sourceKinds };
 
-/** Kind and address of an external archive. */
+/** Kind and location of an external archive. */
 export interface SourceSpec {
   readonly kind: SourceKind;
-  /** An address without a password; for `dir` an absolute path. */
+  /** A URL without a password; for `dir` an absolute path. */
   readonly url: string;
   readonly login?: Login | undefined;
-  /** The address that the importer uses, if this host has another way to the same archive. */
+  /** The URL that the importer uses, if this host reaches the same archive under another one. */
   readonly known?: string | undefined;
-  /** Other places within this network to which the source may lead. */
+  /** Other URLs in the private network to which the source may redirect or link. */
   readonly also?: readonly string[] | undefined;
 }
 
@@ -34,13 +34,13 @@ export interface SourceOptions extends Partial<AptOptions> {
 
 /** Returns the kind with that name. Throws {@link SourceError}. */
 export function kindOf(text: string): SourceKind {
-  const kind = sourceKinds.find((one) => one === text);
+  const kind = sourceKinds.find((candidate) => candidate === text);
   if (kind === undefined)
     throw new SourceError(`unknown kind of source ${text}; expected ${sourceKinds.join(", ")}`);
   return kind;
 }
 
-/** Opens a source. Throws {@link SourceError} if its address does not fit its kind. */
+/** Opens a source. Throws {@link SourceError} if its URL is not valid for its kind. */
 export async function openSource(
   { kind, url, login, known, also = [] }: SourceSpec,
   options: SourceOptions = {},
@@ -59,9 +59,9 @@ export async function openSource(
     case "git":
       return new GitSource(url, login);
     case "http":
-      return new HttpSource(web({ url, login, also }));
+      return new HttpSource(createGuard({ url, login, also }));
     case "apt":
-      return new AptSource(web({ url, login, also }), {
+      return new AptSource(createGuard({ url, login, also }), {
         ...options,
         suites,
         components,
@@ -69,18 +69,18 @@ export async function openSource(
       });
     case "npm":
       return new NpmSource(
-        web({ url, login, also }),
+        createGuard({ url, login, also }),
         [...selectionOf(packages), ...(lock === undefined ? [] : await readLock(lock))],
         known,
       );
     case "pypi":
-      return new PypiSource(web({ url, login, also }), projectsOf(packages));
+      return new PypiSource(createGuard({ url, login, also }), projectsOf(packages));
   }
 }
 
-function web({ url, login, also }: ConstructorParameters<typeof Reach>[0]): Reach {
-  for (const one of [url, ...also])
-    if (!/^https?:$/.test(URL.canParse(one) ? new URL(one).protocol : ""))
-      throw new SourceError(`${one} is not an HTTP address`);
+function createGuard({ url, login, also }: ConstructorParameters<typeof Reach>[0]): Reach {
+  for (const address of [url, ...also])
+    if (!/^https?:$/.test(URL.canParse(address) ? new URL(address).protocol : ""))
+      throw new SourceError(`${address} is not an HTTP address`);
   return new Reach({ url, login, also });
 }

@@ -6,22 +6,23 @@ import { authorizationOf, type Login } from "./login.ts";
 import { SourceError } from "./source.ts";
 
 /** Returns `host:port` as used for connections. */
-function placeOf({ hostname, port, protocol }: URL | buildConnector.Options): string {
-  const bare = hostname.replace(/^\[(.*)\]$/, "$1").toLowerCase();
-  return `${bare}:${port === "" ? (protocol === "https:" ? 443 : 80) : port}`;
+function hostAndPort({ hostname, port, protocol }: URL | buildConnector.Options): string {
+  const host = hostname.replace(/^\[(.*)\]$/, "$1").toLowerCase();
+  return `${host}:${port === "" ? (protocol === "https:" ? 443 : 80) : port}`;
 }
 
 /**
- * Limits where an import may connect. The operator chooses the source, which may be anywhere. But a redirect or an
- * index of the source must not lead into the operator's network, because the import would publish the answer.
+ * Guards an import against server-side request forgery (SSRF). The operator chooses the source, which may be anywhere.
+ * But a redirect or an index of the source must not lead into the operator's private network, because the import would
+ * publish the response.
  */
 export class Reach {
   readonly url: string;
   readonly #login: Login | undefined;
-  /** Bound: one call: the places in one `[[import]]` setting; constant. */
-  readonly #named: ReadonlySet<string>;
+  /** The allowed `host:port` pairs. Bound: the URLs of one `[[import]]` setting; never modified. */
+  readonly #allowed: ReadonlySet<string>;
 
-  /** `also`: other places within this network to which the source may lead. */
+  /** `also`: other URLs in the private network to which the source may redirect or link. */
   constructor({
     url,
     login,
@@ -33,10 +34,13 @@ export class Reach {
   }) {
     this.url = url;
     this.#login = login;
-    this.#named = new Set([url, ...also].map((one) => placeOf(new URL(one))));
+    this.#allowed = new Set([url, ...also].map((allowed) => hostAndPort(new URL(allowed))));
   }
 
-  /** Headers that only the source itself gets, not the places to which it leads. */
+  /**
+   * Returns the credentials for a request. Only the source's own origin gets them, not the targets of its redirects or
+   * links.
+   */
   headersFor(url: string): Readonly<Record<string, string>> {
     const isSource = new URL(url).origin === new URL(this.url).origin;
     return isSource && this.#login !== undefined
@@ -45,32 +49,32 @@ export class Reach {
   }
 
   /**
-   * Checks the host of a request that goes through a proxy. The proxy resolves names itself, so this finds only what is
-   * known here: an address, or a name that leads into this network. Throws {@link SourceError}.
+   * Checks the host of a request that goes through a proxy. The proxy resolves names itself, so this catches only what
+   * can be seen locally: a private address, or a name that resolves to one. Throws {@link SourceError}.
    */
   async checkName(url: URL): Promise<void> {
-    if (this.#named.has(placeOf(url))) return;
+    if (this.#allowed.has(hostAndPort(url))) return;
     const host = url.hostname.replace(/^\[(.*)\]$/, "$1");
-    const found = isIP(host) === 0 ? await lookup(host, { all: true }).catch(() => []) : [];
-    const inside = [host, ...found.map(({ address }) => address)].find(isPrivateAddress);
-    if (inside !== undefined) throw refused(host);
+    const resolved = isIP(host) === 0 ? await lookup(host, { all: true }).catch(() => []) : [];
+    const privateAddress = [host, ...resolved.map(({ address }) => address)].find(isPrivateAddress);
+    if (privateAddress !== undefined) throw privateAddressError(host);
   }
 
   /** Connector for an HTTP client. It checks every connection after name resolution. */
   get connector(): buildConnector.connector {
-    const named = buildConnector({});
-    const other = buildConnector({ lookup: outsideOnly(refused) });
+    const unrestricted = buildConnector({});
+    const publicOnly = buildConnector({ lookup: outsideOnly(privateAddressError) });
     return (options, done) => {
-      if (this.#named.has(placeOf(options))) return named(options, done);
+      if (this.#allowed.has(hostAndPort(options))) return unrestricted(options, done);
       const address = options.hostname.replace(/^\[(.*)\]$/, "$1");
-      if (isPrivateAddress(address)) return void done(refused(address), null);
-      return other(options, done);
+      if (isPrivateAddress(address)) return void done(privateAddressError(address), null);
+      return publicOnly(options, done);
     };
   }
 }
 
-function refused(place: string): SourceError {
+function privateAddressError(host: string): SourceError {
   return new SourceError(
-    `the source leads to ${place}, within this network; to allow it: --also URL, or also in [[import]]`,
+    `the source leads to ${host}, within this network; to allow it: --also URL, or also in [[import]]`,
   );
 }

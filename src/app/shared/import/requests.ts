@@ -6,20 +6,20 @@ import { proxyOf } from "./proxy.ts";
 import type { Reach } from "./reach.ts";
 import { SourceError } from "./source.ts";
 
-/** Longest time without any byte, milliseconds. */
-const stallMs = 60_000;
+/** Idle timeout, milliseconds. */
+const idleTimeoutMs = 60_000;
 const redirectsMax = 5;
 /** Concurrent requests to one archive, to limit the load on it. */
 export const atOnceMax = 6;
 
-/** Errors that a later attempt may not meet. A closed connection is one of them. */
-const passingErrors =
+/** Error codes of transient failures. A closed connection is one of them. */
+const transientCodes =
   /^(ECONN|EPIPE|ETIMEDOUT|EAI_AGAIN|ENOTFOUND|ENETDOWN|ENETUNREACH|EHOSTDOWN|EHOSTUNREACH|UND_ERR_(SOCKET|\w*TIMEOUT|ABORTED))/;
-const passingStatus: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
+const transientStatuses: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
 
-/** A failure that a later attempt may not meet. */
+/** A failure that a retry may overcome. */
 export class PassingError extends SourceError {
-  /** Time that the server asks to wait, milliseconds. */
+  /** The server's `Retry-After`, milliseconds. */
   readonly waitMs: number | undefined;
 
   constructor(message: string, waitMs?: number) {
@@ -28,54 +28,56 @@ export class PassingError extends SourceError {
   }
 }
 
-/** A file turned out to be a directory: it redirects to its own address with a slash. */
+/** A file turned out to be a directory: it redirects to its own URL with a trailing slash. */
 export class DirectoryError extends SourceError {}
 
 export interface Asked {
   readonly method?: "GET" | "HEAD";
-  /** Throw {@link DirectoryError} rather than answer with the page of a directory. */
+  /** Throw {@link DirectoryError} rather than return the listing of a directory. */
   readonly isFile?: boolean;
   readonly headers?: Readonly<Record<string, string>>;
 }
 
 export interface Answer extends Dispatcher.ResponseData {
-  /** The address that answered, after redirects. */
+  /** The URL after redirects. */
   readonly url: string;
 }
 
 /** Sends requests to an archive, through the proxies of the environment, and follows redirects. */
 export class Requests {
-  readonly #reach: Reach;
+  readonly #guard: Reach;
   /**
-   * Proxy → its connections; `""` for direct ones. Bound: one import or check: one for each proxy in the environment,
-   * and one without; constant.
+   * Proxy → its connection pool; `""` for direct connections. Bound: one entry per proxy in the environment, plus one.
    */
   readonly #dispatchers = new Map<string, Dispatcher>();
 
-  constructor(reach: Reach) {
-    this.#reach = reach;
+  constructor(guard: Reach) {
+    this.#guard = guard;
   }
 
   /**
-   * Returns the answer to one request, of any status except that of a redirect or of a transient failure. Its body must
-   * be read, or dumped. Throws {@link SourceError}.
+   * Returns the response to one request, with any status except a redirect or a transient failure. The caller must read
+   * or dump its body. Throws {@link SourceError}.
    */
-  async ask(url: string, asked: Asked = {}): Promise<Answer> {
-    let at = url;
+  async ask(url: string, options: Asked = {}): Promise<Answer> {
+    let currentUrl = url;
     for (let redirects = 0; redirects <= redirectsMax; redirects++) {
-      const answer = await this.#once(at, asked);
-      const { statusCode } = answer;
-      const isAnswer = !isPassing(answer) && (statusCode < 300 || statusCode >= 400);
-      if (isAnswer) return { ...answer, url: at };
-      await answer.body.dump();
-      if (isPassing(answer)) throw new PassingError(`${url}: HTTP ${statusCode}`, waitIn(answer));
-      at = nextOf(answer, at);
-      if (asked.isFile === true && isDirectoryOf(at, url)) throw new DirectoryError(url);
+      const response = await this.#send(currentUrl, options);
+      const { statusCode } = response;
+      const isFinal = !isTransient(response) && (statusCode < 300 || statusCode >= 400);
+      if (isFinal) return { ...response, url: currentUrl };
+      await response.body.dump();
+      if (isTransient(response))
+        throw new PassingError(`${url}: HTTP ${statusCode}`, retryAfterMs(response));
+      currentUrl = redirectTarget(response, currentUrl);
+      if (options.isFile === true && isDirectoryOf(currentUrl, url)) throw new DirectoryError(url);
     }
-    throw new SourceError(`${url}: more than ${redirectsMax} redirects; the last leads to ${at}`);
+    throw new SourceError(
+      `${url}: more than ${redirectsMax} redirects; the last leads to ${currentUrl}`,
+    );
   }
 
-  async #once(
+  async #send(
     url: string,
     { method = "GET", headers = {} }: Asked,
   ): Promise<Dispatcher.ResponseData> {
@@ -84,28 +86,33 @@ export class Requests {
         method,
         dispatcher: await this.#dispatcherFor(new URL(url)),
         headers: {
-          ...{ "user-agent": "smalti-import", "accept-encoding": "identity" },
+          "user-agent": "smalti-import",
+          "accept-encoding": "identity",
           ...headers,
-          ...this.#reach.headersFor(url),
+          ...this.#guard.headersFor(url),
         },
       });
     } catch (error) {
-      throw failureOf(url, error);
+      throw toSourceError(url, error);
     }
   }
 
   async #dispatcherFor(url: URL): Promise<Dispatcher> {
     const proxy = proxyOf(url);
-    if (proxy !== undefined) await this.#reach.checkName(url);
-    const known = this.#dispatchers.get(proxy ?? "");
-    if (known !== undefined) return known;
-    const options = { connections: atOnceMax, headersTimeout: stallMs, bodyTimeout: stallMs };
-    const made =
+    if (proxy !== undefined) await this.#guard.checkName(url);
+    const existing = this.#dispatchers.get(proxy ?? "");
+    if (existing !== undefined) return existing;
+    const options = {
+      connections: atOnceMax,
+      headersTimeout: idleTimeoutMs,
+      bodyTimeout: idleTimeoutMs,
+    };
+    const dispatcher =
       proxy === undefined
-        ? new Agent({ ...options, connect: this.#reach.connector })
-        : new ProxyAgent({ ...options, ...addressOf(proxy), proxyTunnel: false });
-    this.#dispatchers.set(proxy ?? "", made);
-    return made;
+        ? new Agent({ ...options, connect: this.#guard.connector })
+        : new ProxyAgent({ ...options, ...proxyOptions(proxy), proxyTunnel: false });
+    this.#dispatchers.set(proxy ?? "", dispatcher);
+    return dispatcher;
   }
 
   async close(): Promise<void> {
@@ -113,8 +120,8 @@ export class Requests {
   }
 }
 
-/** Returns the address to which a redirect leads. */
-function nextOf({ statusCode, headers }: Dispatcher.ResponseData, from: string): string {
+/** Returns the target URL of a redirect. */
+function redirectTarget({ statusCode, headers }: Dispatcher.ResponseData, from: string): string {
   const { location } = headers;
   if (typeof location !== "string" || !URL.canParse(location, from))
     throw new SourceError(`${from}: HTTP ${statusCode} without an address to go to`);
@@ -123,18 +130,18 @@ function nextOf({ statusCode, headers }: Dispatcher.ResponseData, from: string):
   throw new SourceError(`${from} leads to ${next}, which is not HTTP`);
 }
 
-/** Returns the address of a proxy, and what it gets as login, which may lack a password. */
-function addressOf(proxy: string): { readonly uri: string; readonly token?: string } {
+/** Splits a proxy's URL into the address and the credentials, which may lack a password. */
+function proxyOptions(proxy: string): { readonly uri: string; readonly token?: string } {
   // The client reads the login of a SOCKS proxy itself.
   if (!/^https?:/i.test(proxy)) return { uri: proxy };
   const { url, login } = withoutLogin("http", proxy);
   return login === undefined ? { uri: proxy } : { uri: url, token: authorizationOf(login) };
 }
 
-/** Whether the status is that of a transient failure. Some services limit their clients with 403. */
-function isPassing({ statusCode, headers }: Dispatcher.ResponseData): boolean {
-  const isLimit = statusCode === 403 && headers["retry-after"] !== undefined;
-  return isLimit || passingStatus.includes(statusCode);
+/** Whether the status is that of a transient failure. Some services signal a rate limit with 403. */
+function isTransient({ statusCode, headers }: Dispatcher.ResponseData): boolean {
+  const isRateLimit = statusCode === 403 && headers["retry-after"] !== undefined;
+  return isRateLimit || transientStatuses.includes(statusCode);
 }
 
 function isDirectoryOf(address: string, file: string): boolean {
@@ -142,7 +149,7 @@ function isDirectoryOf(address: string, file: string): boolean {
 }
 
 /** Converts what the HTTP client throws, also while a body is read. */
-function failureOf(url: string, error: unknown): SourceError {
+function toSourceError(url: string, error: unknown): SourceError {
   if (error instanceof PassingError) return error;
   if (error instanceof SourceError)
     return error.message.includes(url) ? error : new SourceError(`${url}: ${error.message}`);
@@ -151,52 +158,52 @@ function failureOf(url: string, error: unknown): SourceError {
     return new SourceError(
       `${url}: the proxy asks for a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
     );
-  const said = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
-  return passingErrors.test(code) ? new PassingError(said) : new SourceError(said);
+  const detail = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
+  return transientCodes.test(code) ? new PassingError(detail) : new SourceError(detail);
 }
 
-/** Time that an answer may take whatever its length, milliseconds. */
-const freeMs = 60 * 60_000;
-/** Slowest mean rate after that time, bytes per second. It bounds a source that sends for ever. */
-const slowestBytesPerS = 1024;
+/** Time that a response may take whatever its length, milliseconds. */
+const graceMs = 60 * 60_000;
+/** Minimum average rate after that time, bytes per second. It bounds a source that sends forever. */
+const minBytesPerS = 1024;
 
-/** Codings that servers apply although nobody asked for them, and the names that say the same. */
+/** Content codings that servers apply unrequested: name, decoder, and the file extensions of the same format. */
 const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [
   [/^(x-)?gzip$/, createGunzip, /\.(gz|tgz|svgz)$/i],
   [/^br$/, createBrotliDecompress, /\.br$/i],
   [/^deflate$/, createInflate, /\.zz$/i],
 ];
 
-/** Decodes a body that is sent in a coding, unless the name of the file says that it is stored so. */
-function decoded({ url, headers, body }: Answer): Readable {
+/** Decodes a body that has a content coding, unless the file's extension shows that it is stored in that format. */
+function decodeBody({ url, headers, body }: Answer): Readable {
   const coding = String(headers["content-encoding"] ?? "identity").toLowerCase();
-  const [, make, stored] = codings.find(([name]) => name.test(coding)) ?? [];
-  if (make === undefined || stored?.test(new URL(url).pathname) === true) return body;
-  return pipeline(body, make(), () => undefined);
+  const [, createDecoder, extensions] = codings.find(([name]) => name.test(coding)) ?? [];
+  if (createDecoder === undefined || extensions?.test(new URL(url).pathname) === true) return body;
+  return pipeline(body, createDecoder(), () => undefined);
 }
 
-/** Yields the body of an answer. Throws {@link SourceError} if it breaks off, or never ends. */
-export async function* piecesOf(answer: Answer): AsyncGenerator<Buffer> {
-  const { url } = answer;
-  const body = decoded(answer);
+/** Yields the body of a response. Throws {@link SourceError} if it is interrupted or never ends. */
+export async function* piecesOf(response: Answer): AsyncGenerator<Buffer> {
+  const { url } = response;
+  const body = decodeBody(response);
   const startedMs = performance.now();
   let length = 0;
   try {
     for await (const piece of body) {
       yield piece as Buffer;
       length += (piece as Buffer).length;
-      if (performance.now() - startedMs > freeMs + (length / slowestBytesPerS) * 1000)
-        throw new SourceError(`it sends less than ${slowestBytesPerS} bytes a second`);
+      if (performance.now() - startedMs > graceMs + (length / minBytesPerS) * 1000)
+        throw new SourceError(`it sends less than ${minBytesPerS} bytes a second`);
     }
   } catch (error) {
-    throw failureOf(url, error);
+    throw toSourceError(url, error);
   }
 }
 
 /** Reads `Retry-After` (RFC 9110 §10.2.3): seconds or a date. */
-function waitIn({ headers }: Dispatcher.ResponseData): number | undefined {
-  const said = headers["retry-after"];
-  if (typeof said !== "string") return undefined;
-  const ms = /^\d+$/.test(said) ? Number(said) * 1000 : Date.parse(said) - Date.now();
+function retryAfterMs({ headers }: Dispatcher.ResponseData): number | undefined {
+  const header = headers["retry-after"];
+  if (typeof header !== "string") return undefined;
+  const ms = /^\d+$/.test(header) ? Number(header) * 1000 : Date.parse(header) - Date.now();
   return Number.isNaN(ms) ? undefined : Math.max(0, ms);
 }

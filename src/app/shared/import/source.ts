@@ -22,7 +22,7 @@ export interface Mismatch {
   readonly why: string;
 }
 
-/** What the check of an update can read. */
+/** Gives a writer's check access to the content of an update. */
 export interface UpdateContent {
   /**
    * Reads the update's content for a path into memory. Rejects content of more than `max` bytes: its length is the
@@ -52,8 +52,8 @@ export interface Source {
    * Compares the claims with the source, which this host reads itself. Returns the differences, none if the source has
    * all of it. Paths without a claim are not checked: a tree may follow a part of its source.
    */
-  witness(claims: readonly Claim[], seen: UpdateContent): Promise<readonly Mismatch[]>;
-  /** Tells that the result of the last {@link bring} with this `work` was not published. */
+  witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]>;
+  /** Called if the result of the last {@link fetch} with this `work` was not published. */
   unpublished?(work: string): Promise<void>;
 }
 
@@ -64,18 +64,17 @@ export const foreign = (path: string): Mismatch => ({
   why: "an import of this kind never creates this path",
 });
 
-/** Number of answers to keep; each may take many megabytes. */
-const answersKept = 64;
+/** Number of results to cache; each may take many megabytes. */
+const cachedResultsMax = 64;
 
-/** Memoises `ask` for the most recent names. */
-export function remembered<T>(ask: (name: string) => Promise<T>): (name: string) => Promise<T> {
-  /** Bound: one check: `answersKept` (64) answers; the oldest is dropped. */
-  const asked = new Map<string, Promise<T>>();
+/** Memoises `load` for the most recently loaded names. */
+export function remembered<T>(load: (name: string) => Promise<T>): (name: string) => Promise<T> {
+  const cache = new Map<string, Promise<T>>();
   return (name) => {
-    const found = asked.get(name) ?? ask(name);
-    asked.set(name, found);
-    for (const oldest of asked.keys()) if (asked.size > answersKept) asked.delete(oldest);
-    return found;
+    const result = cache.get(name) ?? load(name);
+    cache.set(name, result);
+    for (const oldest of cache.keys()) if (cache.size > cachedResultsMax) cache.delete(oldest);
+    return result;
   };
 }
 

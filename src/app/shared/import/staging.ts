@@ -14,17 +14,17 @@ export interface Validator {
 }
 
 /** A validator and the identity of its file, which an interrupted import may have replaced since. */
-interface Kept extends Validator {
+interface StoredValidator extends Validator {
   readonly file: string;
 }
 
-const kept = v.object({
+const storedValidator = v.object({
   etag: v.optional(v.string()),
   modified: v.optional(v.string()),
   size: v.number(),
   file: v.string(),
 });
-const validatorsFile = v.record(v.string(), kept);
+const validatorsFile = v.record(v.string(), storedValidator);
 
 const identityOf = ({ ino, size, mtimeMs, ctimeMs }: Stats): string =>
   [ino, size, mtimeMs, ctimeMs].join(" ");
@@ -36,13 +36,16 @@ const identityOf = ({ ino, size, mtimeMs, ctimeMs }: Stats): string =>
  */
 export class Staging {
   readonly #directory: string;
-  /** Bound: one call: one per staged file; saving omits those that the source no longer has. */
-  readonly #validators: Map<string, Kept>;
-  /** Bound: one call: the paths that one source lists (HTTP: `changesMax`; apt, git: what fits their index). */
+  /** Bound: one entry per staged file. Saving omits those that the source no longer has. */
+  readonly #validators: Map<string, StoredValidator>;
+  /**
+   * Paths found in this run. Bound: the paths that one source lists (HTTP: `changesMax`; apt, git: what fits their
+   * index).
+   */
   readonly #kept = new Set<string>();
-  #parts = 0;
+  #temporaryCount = 0;
 
-  private constructor(directory: string, validators: Map<string, Kept>) {
+  private constructor(directory: string, validators: Map<string, StoredValidator>) {
     this.#directory = directory;
     this.#validators = validators;
   }
@@ -78,9 +81,9 @@ export class Staging {
 
   /** Returns the stored validators of a local file, `undefined` if the file is missing or was replaced. */
   async validatorOf(path: string): Promise<Validator | undefined> {
-    const known = this.#validators.get(path);
-    const found = await lstat(this.file(path)).catch(() => undefined);
-    return found?.isFile() === true && identityOf(found) === known?.file ? known : undefined;
+    const stored = this.#validators.get(path);
+    const stats = await lstat(this.file(path)).catch(() => undefined);
+    return stats?.isFile() === true && identityOf(stats) === stored?.file ? stored : undefined;
   }
 
   /**
@@ -89,19 +92,19 @@ export class Staging {
    */
   async place(
     path: string,
-    write: (part: string) => Promise<Validator | undefined>,
+    write: (temporary: string) => Promise<Validator | undefined>,
   ): Promise<boolean> {
     const file = this.file(path);
-    const part = join(this.#directory, "unfinished", String(this.#parts++));
+    const temporary = join(this.#directory, "unfinished", String(this.#temporaryCount++));
     this.#validators.delete(path);
     try {
-      const known = await write(part);
-      if (known === undefined) return false;
-      await this.#makeWay(path);
-      await rename(part, file);
-      this.#validators.set(path, { ...known, file: identityOf(await lstat(file)) });
+      const validator = await write(temporary);
+      if (validator === undefined) return false;
+      await this.#removeObstacles(path);
+      await rename(temporary, file);
+      this.#validators.set(path, { ...validator, file: identityOf(await lstat(file)) });
     } finally {
-      await rm(part, { force: true });
+      await rm(temporary, { force: true });
     }
     this.keep(path);
     return true;
@@ -109,8 +112,8 @@ export class Staging {
 
   /** Writes a text that the import itself generates. */
   async placeText(path: string, text: string): Promise<void> {
-    await this.place(path, async (part) => {
-      const handle = await open(part, "wx");
+    await this.place(path, async (temporary) => {
+      const handle = await open(temporary, "wx");
       await handle.writeFile(text).finally(() => handle.close());
       return { size: Buffer.byteLength(text) };
     });
@@ -122,33 +125,35 @@ export class Staging {
     return rm(this.file(path), { force: true, recursive: true });
   }
 
-  /** Removes what blocks a path: a file in the place of a parent directory, or a directory in the place of the file. */
-  async #makeWay(path: string): Promise<void> {
+  /** Removes what blocks a path: a file where a parent directory belongs, or a directory where the file belongs. */
+  async #removeObstacles(path: string): Promise<void> {
     const names = path.split("/");
     for (let depth = 1; depth < names.length; depth++) {
-      const above = join(this.tree, ...names.slice(0, depth));
-      const found = await lstat(above).catch(() => undefined);
-      if (found !== undefined && !found.isDirectory()) await rm(above);
+      const parent = join(this.tree, ...names.slice(0, depth));
+      const stats = await lstat(parent).catch(() => undefined);
+      if (stats !== undefined && !stats.isDirectory()) await rm(parent);
     }
     await mkdir(dirname(this.file(path)), { recursive: true });
-    const found = await lstat(this.file(path)).catch(() => undefined);
-    if (found?.isDirectory() === true) await rm(this.file(path), { recursive: true });
+    const stats = await lstat(this.file(path)).catch(() => undefined);
+    if (stats?.isDirectory() === true) await rm(this.file(path), { recursive: true });
   }
 
   /** Removes files that the source no longer has, and saves the validators. */
   async finish(): Promise<string> {
     await prune(this.tree, this.#kept);
-    const known = [...this.#validators].filter(([path]) => this.#kept.has(path));
-    const part = join(this.#directory, "unfinished", "validators");
-    const handle = await open(part, "w");
-    await handle.writeFile(JSON.stringify(Object.fromEntries(known))).finally(() => handle.close());
-    await rename(part, join(this.#directory, "validators.json"));
+    const current = [...this.#validators].filter(([path]) => this.#kept.has(path));
+    const temporary = join(this.#directory, "unfinished", "validators");
+    const handle = await open(temporary, "w");
+    await handle
+      .writeFile(JSON.stringify(Object.fromEntries(current)))
+      .finally(() => handle.close());
+    await rename(temporary, join(this.#directory, "validators.json"));
     return this.tree;
   }
 }
 
 /** A damaged file counts as empty: the content is then fetched again. */
-async function readValidators(file: string): Promise<Map<string, Kept>> {
+async function readValidators(file: string): Promise<Map<string, StoredValidator>> {
   const text = await readFile(file, "utf8").catch(() => "{}");
   try {
     return new Map(Object.entries(v.parse(validatorsFile, JSON.parse(text))));
@@ -161,10 +166,10 @@ async function readValidators(file: string): Promise<Map<string, Kept>> {
 export async function prune(
   directory: string,
   kept: ReadonlySet<string>,
-  below = "",
+  subdirectory = "",
 ): Promise<void> {
-  for (const entry of await readdir(join(directory, below), { withFileTypes: true })) {
-    const path = below === "" ? entry.name : `${below}/${entry.name}`;
+  for (const entry of await readdir(join(directory, subdirectory), { withFileTypes: true })) {
+    const path = subdirectory === "" ? entry.name : `${subdirectory}/${entry.name}`;
     if (entry.isDirectory()) {
       await prune(directory, kept, path);
       await rmdir(join(directory, path)).catch(() => undefined);

@@ -8,11 +8,11 @@ import { checkReceipt } from "../trust/proven-lie.ts";
 import { askSigned } from "./served-receipt.ts";
 
 /** Result of the audit of one file. */
-interface Sampled {
+interface SampleResult {
   readonly path: string;
   readonly outcome: "right" | "wrong" | "missing" | "no answer";
   readonly detail: string;
-  /** Portable proof of the wrong answer, if the mirror signed it. */
+  /** Portable proof of the wrong response, if the mirror signed it. */
   readonly evidence: Uint8Array | undefined;
 }
 
@@ -28,7 +28,7 @@ export interface AuditReport {
   /** Why the mirror's height is not proven. */
   readonly problem: string | undefined;
   readonly files: number;
-  readonly samples: readonly Sampled[];
+  readonly samples: readonly SampleResult[];
 }
 
 type File = Extract<Leaf, { kind: "file" }>;
@@ -48,28 +48,28 @@ export async function auditMirror(options: {
 }): Promise<AuditReport> {
   const { trust, client, mirror, sample, onSample } = options;
   const newest = await client.newestHead();
-  const shown = await shownBy(trust, mirror);
-  const head = shown.head ?? newest;
-  const files = await filesAt(client, head);
-  const chosen = drawn([...files], sample);
-  const samples: Sampled[] = [];
+  const mirrorHead = await fetchMirrorHead(trust, mirror);
+  const head = mirrorHead.head ?? newest;
+  const files = await listFiles(client, head);
+  const chosen = drawSample([...files], sample);
+  const samples: SampleResult[] = [];
   for (const [path, file] of chosen) {
-    samples.push(await sampled({ trust, client, mirror }, { path, file, head }));
+    samples.push(await auditFile({ trust, client, mirror }, { path, file, head }));
     onSample?.(samples.length, chosen.length);
   }
   return {
     mirror,
     network: trust.network.group,
     atMs: Date.now(),
-    height: shown.head?.height,
+    height: mirrorHead.head?.height,
     newest: newest.height,
-    problem: shown.problem,
+    problem: mirrorHead.problem,
     files: files.size,
     samples,
   };
 }
 
-async function shownBy(
+async function fetchMirrorHead(
   trust: Trust,
   mirror: string,
 ): Promise<{ readonly head: VerifiedHead | undefined; readonly problem: string | undefined }> {
@@ -84,7 +84,7 @@ async function shownBy(
   }
 }
 
-async function filesAt(
+async function listFiles(
   client: MirrorClient,
   head: VerifiedHead,
 ): Promise<ReadonlyMap<string, File>> {
@@ -98,42 +98,43 @@ async function filesAt(
 }
 
 /** Draws a uniform random sample (Fisher and Yates). */
-function drawn<T>(items: T[], count: number): readonly T[] {
-  const most = Math.min(count, items.length);
-  const random = new Uint32Array(most);
-  for (let at = 0; at < most; at += 16_384)
+function drawSample<T>(items: T[], count: number): readonly T[] {
+  const size = Math.min(count, items.length);
+  const random = new Uint32Array(size);
+  for (let at = 0; at < size; at += 16_384)
     crypto.getRandomValues(random.subarray(at, at + 16_384));
-  for (let i = 0; i < most; i++) {
+  for (let i = 0; i < size; i++) {
     const j = i + ((random[i] ?? 0) % (items.length - i));
     [items[i], items[j]] = [items[j] as T, items[i] as T];
   }
-  return items.slice(0, most);
+  return items.slice(0, size);
 }
 
-async function sampled(
-  by: { readonly trust: Trust; readonly client: MirrorClient; readonly mirror: string },
+async function auditFile(
+  context: { readonly trust: Trust; readonly client: MirrorClient; readonly mirror: string },
   { path, file, head }: { readonly path: string; readonly file: File; readonly head: VerifiedHead },
-): Promise<Sampled> {
-  const url = `${by.mirror}/${path.split("/").map(encodeURIComponent).join("/")}`;
+): Promise<SampleResult> {
+  const url = `${context.mirror}/${path.split("/").map(encodeURIComponent).join("/")}`;
   try {
-    const answer = await askSigned(by.trust, url, file.size);
-    const isRight = answer.status === 200 && answer.content === file.digest;
-    if (isRight) return { path, outcome: "right", detail: "", evidence: undefined };
-    if (answer.height > head.height)
+    const response = await askSigned(context.trust, url, file.size);
+    const isCorrect = response.status === 200 && response.content === file.digest;
+    if (isCorrect) return { path, outcome: "right", detail: "", evidence: undefined };
+    if (response.height > head.height)
       return {
         path,
         outcome: "no answer",
         detail: "the mirror moved on to another height",
         evidence: undefined,
       };
-    const others = by.client.servers.filter((server) => server !== by.mirror);
+    const others = context.client.servers.filter((server) => server !== context.mirror);
     const checked =
-      answer.receipt === undefined
+      response.receipt === undefined
         ? undefined
-        : await checkReceipt(by.trust, others, answer.receipt);
+        : await checkReceipt(context.trust, others, response.receipt);
     const evidence = checked?.kind === "wrong" ? checked.evidence : undefined;
-    if (answer.status === 200) return { path, outcome: "wrong", detail: "wrong content", evidence };
-    return { path, outcome: "missing", detail: `HTTP ${answer.status}`, evidence };
+    if (response.status === 200)
+      return { path, outcome: "wrong", detail: "wrong content", evidence };
+    return { path, outcome: "missing", detail: `HTTP ${response.status}`, evidence };
   } catch (error) {
     return {
       path,

@@ -19,15 +19,15 @@ export interface DurabilityReport {
   readonly mirrors: readonly AuditedMirror[];
 }
 
-/** Collects the signed report of each writer, from itself or from any server that relays it. */
+/** Collects the signed audit report of each writer, from that writer or from any server that relays it. */
 export async function askDurability(
   { network, verifier }: Trust,
   servers: readonly string[],
 ): Promise<DurabilityReport> {
   const { group, writers } = network;
-  const reportOf = async (key: PublicKey, own: string) => {
+  const fetchReport = async (key: PublicKey, writerUrl: string) => {
     const { answers } = await askMany({
-      choice: new InOrder([...(servers.includes(own) ? [own] : []), ...servers]),
+      choice: new InOrder([...(servers.includes(writerUrl) ? [writerUrl] : []), ...servers]),
       ask: async (server, { signal }) => {
         const url = `${server}/.smalti/v1/audits/${key}`;
         const wire = await askBytes(url, limits.auditReportBytesMax, { timeoutMs, signal });
@@ -38,8 +38,10 @@ export async function askDurability(
     });
     return [...answers.values()];
   };
-  const asked = writers.map(({ nodeKey, http }) => reportOf(nodeKey, http.replace(/\/+$/, "")));
-  const reports = (await Promise.all(asked)).flat();
+  const requests = writers.map(({ nodeKey, http }) =>
+    fetchReport(nodeKey, http.replace(/\/+$/, "")),
+  );
+  const reports = (await Promise.all(requests)).flat();
   return {
     network: group,
     reports: reports.length,

@@ -6,21 +6,21 @@ import type { MirrorClient } from "../read/mirror-client.ts";
 
 /** A file of a certified state, and which servers have it. */
 export interface HeldFile {
-  /** Begins with the tree. */
+  /** Starts with the tree's name. */
   readonly path: string;
   readonly size: number;
   readonly has: readonly string[];
   readonly lacks: readonly string[];
 }
 
-/** Time for one byte, milliseconds. */
+/** Timeout for fetching one byte, milliseconds. */
 const timeoutMs = 5000;
-/** Errors which say that content is not on the disk. Bound: constant: two codes. */
+/** Error codes that mean that the content is not on the server's disk. Bound: a constant. */
 const lossCodes: ReadonlySet<string> = new Set(["BLOB_MISSING", "BLOB_CORRUPT"]);
 
 /**
- * Draws files of a state at random, and asks each server for one byte of each: it reads and verifies the part of the disk
- * that has it. Servers that give no answer are in neither list.
+ * Samples files of a state at random, and requests one byte of each from every server. To respond, a server must read
+ * and verify that part of its disk. Servers that do not respond are in neither list.
  */
 export async function holdersOf(
   client: MirrorClient,
@@ -29,29 +29,32 @@ export async function holdersOf(
 ): Promise<readonly HeldFile[]> {
   const files = new Map<string, number>();
   for (let i = 0; i < sample; i++) {
-    const drawn = await drawFile(client, head);
-    if (drawn !== undefined) files.set(drawn.path, drawn.size);
+    const picked = await drawFile(client, head);
+    if (picked !== undefined) files.set(picked.path, picked.size);
   }
-  const answers = await Promise.all(
+  const results = await Promise.all(
     servers.map(async (server) => {
-      const said = new Map<string, boolean | undefined>();
+      const hasFile = new Map<string, boolean | undefined>();
       for (const [path, size] of files) {
         const name = path.split("/").map(encodeURIComponent).join("/");
-        said.set(path, await hasByte(`${server}/@${head.height}/${name}`, size));
+        hasFile.set(path, await hasByte(`${server}/@${head.height}/${name}`, size));
       }
-      return [server, said] as const;
+      return [server, hasFile] as const;
     }),
   );
-  const saying = (path: string, what: boolean): readonly string[] =>
-    answers.flatMap(([server, said]) => (said.get(path) === what ? [server] : []));
+  const serversWhere = (path: string, expected: boolean): readonly string[] =>
+    results.flatMap(([server, hasFile]) => (hasFile.get(path) === expected ? [server] : []));
   return [...files].map(([path, size]) => ({
-    ...{ path, size },
-    has: saying(path, true),
-    lacks: saying(path, false),
+    path,
+    size,
+    has: serversWhere(path, true),
+    lacks: serversWhere(path, false),
   }));
 }
 
-/** Draws a file uniformly, by the numbers of files in the directories. Returns `undefined` for a link or an empty state. */
+/**
+ * Draws a file uniformly, weighting directories by their file count. Returns `undefined` for a link or an empty state.
+ */
 async function drawFile(
   client: MirrorClient,
   { trees }: VerifiedHead,
@@ -62,25 +65,25 @@ async function drawFile(
     const entries = await client.list(root);
     const count = entries.reduce((sum, { entry }) => sum + weightOf(entry), 0);
     if (count === 0) return undefined;
-    let at = randomInt(count);
-    const drawn = entries.find(({ entry }) => {
-      at -= weightOf(entry);
-      return at < 0;
+    let index = randomInt(count);
+    const picked = entries.find(({ entry }) => {
+      index -= weightOf(entry);
+      return index < 0;
     });
-    if (drawn === undefined) return undefined;
-    names.push(drawn.name);
-    if (drawn.entry.kind === "file") return { path: names.join("/"), size: drawn.entry.size };
-    if (drawn.entry.kind !== "directory") return undefined;
-    root = drawn.entry.root;
+    if (picked === undefined) return undefined;
+    names.push(picked.name);
+    if (picked.entry.kind === "file") return { path: names.join("/"), size: picked.entry.size };
+    if (picked.entry.kind !== "directory") return undefined;
+    root = picked.entry.root;
   }
 }
 
 async function hasByte(url: string, size: number): Promise<boolean | undefined> {
-  const at = size === 0 ? 0 : randomInt(Math.min(size, 2 ** 47));
-  const headers: Record<string, string> = size === 0 ? {} : { range: `bytes=${at}-${at}` };
+  const offset = size === 0 ? 0 : randomInt(Math.min(size, 2 ** 47));
+  const headers: Record<string, string> = size === 0 ? {} : { range: `bytes=${offset}-${offset}` };
   return askBytes(url, 1, { headers, timeoutMs }).then(
     ({ length }) => length === Math.min(size, 1),
-    // A busy server, or one that is behind, may have it.
+    // A busy or lagging server may still have the file.
     (error: unknown) =>
       error instanceof ServerError && lossCodes.has(error.code) ? false : undefined,
   );

@@ -5,72 +5,77 @@ import { signFetchRequest, type UpdateRecord } from "../../../../core/mirror/ind
 import { askFields } from "../../../shared/http/index.ts";
 import type { Plan } from "./plan.ts";
 
-/** Smaller files are fetched quickly enough after the order, bytes. */
-const earlyBytesLeast = 4 * 1024 * 1024;
+/** Minimum file size in bytes. Writers fetch smaller files quickly enough after the update is ordered. */
+const earlyBytesMin = 4 * 1024 * 1024;
 /** How long a writer may take for one file, milliseconds. */
 const timeoutMs = 600_000;
 
 /**
- * Has other writers fetch the large files that one writer has received, while the upload goes on. It only saves time:
- * whatever they lack, they fetch once the update is ordered. So a writer that fails is not asked again.
+ * Tells the other writers to fetch each large file that one writer has received, while the upload continues. This is
+ * only an optimisation: writers fetch whatever they lack once the update is ordered. So a writer that fails gets no
+ * further requests.
  */
 export class EarlyFetches {
   readonly #record: UpdateRecord;
   readonly #signer: Signer;
   readonly #stop = new AbortController();
   /**
-   * Writer → whether it has fetched everything so far. Bound: one call: one per configured writer, each with a waiting
-   * request per large file.
+   * Writer → its chain of requests, which resolves to whether all succeeded. Bound: one entry per configured writer,
+   * each with one queued request per large file; lives for one upload.
    */
-  readonly #lanes: Map<string, Promise<boolean>>;
+  readonly #queues: Map<string, Promise<boolean>>;
   /**
-   * The files that are worth it. Their sizes are never the receiving writer's word: it could have any size signed.
-   * Bound: one call: one per new file of 4 MiB or more; constant.
+   * The sizes of the eligible files. They come from the plan, not from the receiving writer, which could otherwise get
+   * any size signed. Bound: one entry per new file of 4 MiB or more; filled once.
    */
   readonly #sizes = new Map<Digest, number>();
 
-  constructor(of: {
+  constructor(options: {
     readonly record: UpdateRecord;
     readonly plan: Pick<Plan, "changes"> & Partial<Pick<Plan, "bases">>;
     readonly signer: Signer;
     readonly others: readonly string[];
   }) {
-    this.#record = of.record;
-    this.#signer = of.signer;
-    this.#lanes = new Map(of.others.map((writer) => [writer, Promise.resolve(true)]));
-    // A changed file is left out: after the order, writers fetch only its difference.
-    for (const { leaf } of of.plan.changes)
+    this.#record = options.record;
+    this.#signer = options.signer;
+    this.#queues = new Map(options.others.map((writer) => [writer, Promise.resolve(true)]));
+    // Changed files are excluded: once the update is ordered, writers fetch only the delta.
+    for (const { leaf } of options.plan.changes)
       if (
         leaf?.kind === "file" &&
-        leaf.size >= earlyBytesLeast &&
-        of.plan.bases?.has(leaf.digest) !== true
+        leaf.size >= earlyBytesMin &&
+        options.plan.bases?.has(leaf.digest) !== true
       )
         this.#sizes.set(leaf.digest, leaf.size);
     setMaxListeners(0, this.#stop.signal);
   }
 
-  /** Reports a file that the writer named `from` has whole. Each other writer fetches one at a time. */
+  /**
+   * Reports that the writer named `from` has received a complete file. Each other writer fetches one file at a time.
+   */
   received(from: string, digest: Digest): void {
     const size = this.#sizes.get(digest);
     if (size === undefined || from.length > limits.nameBytesMax) return;
-    const fetches = async (writer: string): Promise<boolean> => {
+    const requestFetch = async (writer: string): Promise<boolean> => {
       const request = { ...this.#record, atMs: Date.now(), digest, size, from };
       const { complete } = await askFields(`${writer}/.smalti/v1/fetches`, {
-        ...{ method: "POST", timeoutMs, signal: this.#stop.signal },
+        method: "POST",
+        timeoutMs,
+        signal: this.#stop.signal,
         headers: { "content-type": "application/octet-stream" },
         body: signFetchRequest(request, this.#signer),
       });
       return complete === true;
     };
-    for (const [writer, before] of this.#lanes) {
-      this.#lanes.set(
+    for (const [writer, previous] of this.#queues) {
+      this.#queues.set(
         writer,
-        before.then((isGood) => isGood && fetches(writer)).catch(() => false),
+        previous.then((hasSucceeded) => hasSucceeded && requestFetch(writer)).catch(() => false),
       );
     }
   }
 
-  /** Asks for nothing more. What writers have begun, they finish. */
+  /** Sends no further requests. Writers finish the fetches that they have started. */
   stop(): void {
     this.#stop.abort();
   }

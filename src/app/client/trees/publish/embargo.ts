@@ -39,20 +39,20 @@ import { type Published, publishChanges } from "./publish.ts";
 import { shareRecipients } from "./share-keys.ts";
 import type { PublishProgress } from "./upload.ts";
 
-/** Sealed content is a tree of files of this length, so that its only trait is its size. */
+/** The ciphertext is stored as a tree of files of this length, so that it reveals only its total size. */
 const partBytes = 64 * 1024 * 1024;
-/** The committee may change while content is sealed for it. More often than this is no accident. */
-const triesMax = 3;
+/** Attempts to publish. The committee may change during one; more changes than this are not a coincidence. */
+const attemptsMax = 3;
 
-interface Sealing {
+interface EmbargoOptions {
   readonly trust: Trust;
   readonly writers: readonly string[];
   readonly signer: Signer;
   readonly plan: Pick<Plan, "tree" | "baseHeight" | "changes">;
   readonly local: ReadonlyMap<string, LocalLeaf>;
-  /** When the changes appear, POSIX milliseconds. */
+  /** Release time, POSIX milliseconds. */
   readonly untilMs: number;
-  /** An empty directory with room for a sealed copy of the changed files. The caller removes it. */
+  /** An empty directory with space for an encrypted copy of the changed files. The caller removes it. */
   readonly directory: string;
   /** As for {@link publishChanges}. */
   readonly allowPrivateKeys?: boolean;
@@ -60,18 +60,20 @@ interface Sealing {
 }
 
 /** An update with its change list. */
-interface Listed {
+interface UpdateWithChanges {
   readonly update: SignedUpdate;
   readonly list: Uint8Array;
 }
 
-function listed(
-  { trust, signer, plan }: Pick<Sealing, "trust" | "signer" | "plan">,
-  of: { readonly tree: string; readonly changes: readonly Change[] },
-): Listed {
-  const list = encodeChanges({ baseHeight: plan.baseHeight, ...of });
+function signChanges(
+  { trust, signer, plan }: Pick<EmbargoOptions, "trust" | "signer" | "plan">,
+  target: { readonly tree: string; readonly changes: readonly Change[] },
+): UpdateWithChanges {
+  const list = encodeChanges({ baseHeight: plan.baseHeight, ...target });
   const record = {
-    ...{ group: trust.network.group, publisher: signer.publicKey, tree: of.tree },
+    group: trust.network.group,
+    publisher: signer.publicKey,
+    tree: target.tree,
     changes: { digest: changesDigest(list), bytes: list.length },
     nonce: randomBytes(16).toString("hex"),
     embargo: releasedMark,
@@ -81,34 +83,36 @@ function listed(
 
 const partName = (i: number): string => String(i).padStart(6, "0");
 
-/** What is sealed: both change lists, and the content of the release. */
-interface Contents {
-  readonly release: Listed;
-  readonly removal: Listed;
+/** The plaintext of an embargo: both change lists, and the files of the release. */
+interface Plaintext {
+  readonly release: UpdateWithChanges;
+  readonly removal: UpdateWithChanges;
   readonly all: readonly Content[];
   readonly read: (content: Content) => AsyncIterable<Uint8Array>;
 }
 
-/** Plans the release, and the removal of its sealed content afterwards. */
-function contentsOf(of: Sealing, sealedTree: string): Contents {
-  const release = listed(of, of.plan);
+/** Plans two updates: the release, and the later removal of its ciphertext. */
+function planPlaintext(options: EmbargoOptions, sealedTree: string): Plaintext {
+  const release = signChanges(options, options.plan);
   const files = new Map<Digest, { readonly size: number; readonly file: string }>();
-  for (const { path, leaf } of of.plan.changes) {
-    const file = of.local.get(path)?.file;
+  for (const { path, leaf } of options.plan.changes) {
+    const file = options.local.get(path)?.file;
     if (leaf?.kind === "file" && file !== undefined)
       files.set(leaf.digest, { size: leaf.size, file });
   }
-  const own = [...files].map(([digest, { size }]) => ({ digest, size }));
+  const fileContents = [...files].map(([digest, { size }]) => ({ digest, size }));
   for (let parts = 1; ; ) {
     const changes = Array.from({ length: parts }, (_, i) => deletion(partName(i)));
-    const removal = listed(of, { tree: sealedTree, changes });
+    const removal = signChanges(options, { tree: sealedTree, changes });
     const lists = new Map([release, removal].map(({ list }) => [changesDigest(list), list]));
-    const all = [...lists].map(([digest, { length: size }]) => ({ digest, size })).concat(own);
+    const all = [...lists]
+      .map(([digest, { length: size }]) => ({ digest, size }))
+      .concat(fileContents);
     const needed = Math.ceil(sealedBytes(all) / partBytes);
     const read = ({ digest, size }: Content): AsyncIterable<Uint8Array> => {
       const list = lists.get(digest);
       return list === undefined
-        ? unchanged(files.get(digest)?.file ?? "", { digest, size })
+        ? readUnchanged(files.get(digest)?.file ?? "", { digest, size })
         : Readable.from([list]);
     };
     if (needed === parts) return { release, removal, all, read };
@@ -116,154 +120,160 @@ function contentsOf(of: Sealing, sealedTree: string): Contents {
   }
 }
 
-/** Reads a file. Throws LOCAL_CHANGED if it is no longer what it was when the directory was read. */
-async function* unchanged(file: string, is: Content): AsyncGenerator<Uint8Array> {
+/** Reads a file. Throws LOCAL_CHANGED if it has changed since the directory was scanned. */
+async function* readUnchanged(file: string, expected: Content): AsyncGenerator<Uint8Array> {
   const hash = createHash("sha256");
   let size = 0;
   try {
     for await (const piece of createReadStream(file) as AsyncIterable<Uint8Array>) {
       size += piece.length;
-      if (size > is.size) break;
+      if (size > expected.size) break;
       hash.update(piece);
       yield piece;
     }
   } catch (error) {
     throw localFault(file, error);
   }
-  if (size !== is.size || hash.digest("hex") !== is.digest) throw changedWhile(file);
+  if (size !== expected.size || hash.digest("hex") !== expected.digest) throw changedWhile(file);
 }
 
 const deletion = (path: string): Change => ({ path, leaf: undefined, expect: "anything" });
 
 /** Writes a stream as files of {@link partBytes}. */
 async function writeParts(directory: string, stream: AsyncIterable<Uint8Array>): Promise<void> {
-  let [part, room] = [0, 0];
+  let [part, remaining] = [0, 0];
   let file: Awaited<ReturnType<typeof open>> | undefined;
   try {
     for await (const piece of stream)
-      for (let at = 0; at < piece.length; ) {
-        if (room === 0) {
+      for (let offset = 0; offset < piece.length; ) {
+        if (remaining === 0) {
           await file?.close();
           file = await open(join(directory, partName(part++)), "wx", 0o600);
-          room = partBytes;
+          remaining = partBytes;
         }
         const { bytesWritten = 0 } =
-          (await file?.write(piece, at, Math.min(room, piece.length - at))) ?? {};
-        at += bytesWritten;
-        room -= bytesWritten;
+          (await file?.write(piece, offset, Math.min(remaining, piece.length - offset))) ?? {};
+        offset += bytesWritten;
+        remaining -= bytesWritten;
       }
   } finally {
     await file?.close();
   }
 }
 
-/** A release that waits for its time. */
+/** A published embargo, which waits for its release time. */
 export interface Embargoed extends Published {
-  /** The tree with the sealed content. */
+  /** The tree that holds the ciphertext. */
   readonly sealedTree: string;
   /** The update that the embargo releases. */
   readonly release: Digest;
 }
 
 /**
- * Publishes changes that appear at a time. Until then all mirrors have them, and nobody can read them: not their names,
- * nor their number, only how many bytes they are.
+ * Publishes changes that appear at a given time. Until then all mirrors store them encrypted, which hides the names and
+ * the number of the files. Only the total size is visible.
  */
-export async function publishEmbargoed(of: Sealing): Promise<Embargoed> {
-  const { trust, plan, untilMs, signer } = of;
-  await refuseSecretFiles(plan.changes, of.local, of);
+export async function publishEmbargoed(options: EmbargoOptions): Promise<Embargoed> {
+  const { trust, plan, untilMs, signer } = options;
+  await refuseSecretFiles(plan.changes, options.local, options);
   const sealedTree = sealedTreeName(plan.tree, randomBytes(4).toString("hex"));
-  const { release, removal, all, read } = contentsOf(of, sealedTree);
+  const { release, removal, all, read } = planPlaintext(options, sealedTree);
   const embargo = newEmbargo(randomBytes);
-  await writeParts(of.directory, sealing(embargo.contentKey, all, read));
-  const local = await scanDirectory(of.directory);
+  await writeParts(options.directory, sealing(embargo.contentKey, all, read));
+  const local = await scanDirectory(options.directory);
   const changes = [...local].map(([path, { leaf }]) => ({ path, leaf, expect: "absent" }) as const);
-  for (let tries = 1; ; tries++) {
-    const recipients = await shareRecipients(trust, of.writers, "embargo");
+  for (let attempt = 1; ; attempt++) {
+    const recipients = await shareRecipients(trust, options.writers, "embargo");
     const { group, configuration } = trust.network;
-    const whose = { group, publisher: signer.publicKey, tree: sealedTree };
-    const terms = embargo.terms({ ...whose, untilMs, configuration, recipients }, [
+    const owner = { group, publisher: signer.publicKey, tree: sealedTree };
+    const terms = embargo.terms({ ...owner, untilMs, configuration, recipients }, [
       release.update.wire,
       removal.update.wire,
     ]);
     const sealedPlan = { tree: sealedTree, baseHeight: plan.baseHeight, changes };
-    const sealed = { ...of, plan: sealedPlan, local, embargo: terms };
-    const published = await publishChanges(sealed).catch((error: unknown) => {
-      // The writers changed meanwhile.
-      const isForOthers = ["EXPIRED", "OTHER_EPOCH"].includes(String((error as Coded).code));
-      if (!isForOthers || tries === triesMax) throw error;
+    const publishOptions = { ...options, plan: sealedPlan, local, embargo: terms };
+    const published = await publishChanges(publishOptions).catch((error: unknown) => {
+      // The committee has changed in the meantime.
+      const hasCommitteeChanged = ["EXPIRED", "OTHER_EPOCH"].includes(
+        String((error as ErrorWithCode).code),
+      );
+      if (!hasCommitteeChanged || attempt === attemptsMax) throw error;
     });
     if (published) return { ...published, sealedTree, release: release.update.id };
   }
 }
 
-interface Coded {
+interface ErrorWithCode {
   readonly code?: unknown;
 }
 
 /** An embargo, as the hosts list it. */
 export interface ListedEmbargo {
   readonly id: Digest;
-  /** The tree with the sealed content. */
+  /** The tree that holds the ciphertext. */
   readonly tree: string;
   readonly publisher: PublicKey;
   readonly untilMs: number;
   readonly phase: string;
-  /** Writers who showed their shares of the key, and how many must. */
+  /** The number of writers that have revealed their key share, and the number needed. */
   readonly shown: number;
   readonly needs: number;
-  /** Whether the publisher still has the right to the tree. */
+  /** Whether the publisher may still publish to the tree. */
   readonly mayAppear: boolean;
 }
 
-/** Lists the embargoes on which enough servers agree, so that one of these is honest. */
+/**
+ * Lists the embargoes that f + 1 servers report, so that one of these is honest; all that respond, if they are fewer.
+ */
 export async function listEmbargoes(
   { network }: Trust,
   servers: readonly string[],
 ): Promise<readonly ListedEmbargo[]> {
-  const answers = await mostOf(servers, async (server, signal) => {
-    const said = await askFields(`${server}/.smalti/v1/embargoes`, { signal });
-    return rowsOf(said["embargoes"], limits.embargoesMax).filter(isListed);
+  const responses = await mostOf(servers, async (server, signal) => {
+    const response = await askFields(`${server}/.smalti/v1/embargoes`, { signal });
+    return rowsOf(response["embargoes"], limits.embargoesMax).filter(isListedEmbargo);
   });
-  const enough = Math.min(network.faults.f + 1, answers.length);
-  const nameOf = ({ id, tree, publisher }: ListedEmbargo): string => `${id} ${tree} ${publisher}`;
-  const said = new Map<string, ListedEmbargo[]>();
-  for (const rows of answers)
-    for (const [name, one] of new Map(rows.map((row) => [nameOf(row), row])))
-      said.set(name, [...(said.get(name) ?? []), one]);
-  return [...said.values()].filter(({ length }) => length >= enough).map(mostSaid);
+  const needed = Math.min(network.faults.f + 1, responses.length);
+  const keyOf = ({ id, tree, publisher }: ListedEmbargo): string => `${id} ${tree} ${publisher}`;
+  const reports = new Map<string, ListedEmbargo[]>();
+  for (const rows of responses)
+    for (const [key, report] of new Map(rows.map((row) => [keyOf(row), row])))
+      reports.set(key, [...(reports.get(key) ?? []), report]);
+  return [...reports.values()].filter(({ length }) => length >= needed).map(mostFrequent);
 }
 
-/** What most servers say of one embargo: a liar among them does not decide its time, nor whether it may appear. */
-function mostSaid(rows: readonly ListedEmbargo[]): ListedEmbargo {
-  const names = rows.map(({ phase, untilMs, mayAppear }) => `${phase} ${untilMs} ${mayAppear}`);
-  const votes = names.map((name) => names.filter((other) => other === name).length);
+/**
+ * Returns the most frequent report of one embargo, so that a dishonest server cannot decide its time or `mayAppear`.
+ */
+function mostFrequent(rows: readonly ListedEmbargo[]): ListedEmbargo {
+  const variants = rows.map(({ phase, untilMs, mayAppear }) => `${phase} ${untilMs} ${mayAppear}`);
+  const votes = variants.map((key) => variants.filter((other) => other === key).length);
   return defined(rows[votes.indexOf(Math.max(...votes))], "somebody listed it");
 }
 
-function isListed(
+function isListedEmbargo(
   row: Readonly<Record<string, unknown>>,
 ): row is Readonly<Record<string, unknown>> & ListedEmbargo {
   const { id, tree, publisher, untilMs, phase, shown, needs, mayAppear } = row;
-  // A later time than that has no name.
-  const areNumbers = [untilMs, shown, needs].every((one) => isNatural(one) && one < 2 ** 48);
-  const isNamed = typeof tree === "string" && isTreeName(tree) && isPublicKey(publisher);
-  const isTold = typeof phase === "string" && typeof mayAppear === "boolean";
-  return isDigest(id) && isNamed && areNumbers && isTold;
+  // Much later times cannot be formatted as a date.
+  const areNumbers = [untilMs, shown, needs].every((value) => isNatural(value) && value < 2 ** 48);
+  const hasIdentity = typeof tree === "string" && isTreeName(tree) && isPublicKey(publisher);
+  const hasStatus = typeof phase === "string" && typeof mayAppear === "boolean";
+  return isDigest(id) && hasIdentity && areNumbers && hasStatus;
 }
 
-/** Changes the time of an embargo, or withdraws it together with its content if there is no time. */
-export async function changeEmbargo(of: {
+/** Changes the release time of an embargo. If `untilMs` is undefined, withdraws it and deletes its ciphertext. */
+export async function changeEmbargo(options: {
   readonly trust: Trust;
   readonly writers: readonly string[];
   readonly signer: Signer;
   readonly sealedTree: string;
   readonly baseHeight: number;
-  /** What the sealed tree has. */
+  /** The files of the tree that holds the ciphertext. */
   readonly leaves: ReadonlyMap<string, Leaf>;
   readonly untilMs: number | undefined;
 }): Promise<Published> {
-  const { sealedTree: tree, baseHeight, leaves, untilMs, ...by } = of;
+  const { sealedTree: tree, baseHeight, leaves, untilMs, ...rest } = options;
   const [first] = leaves;
   if (first === undefined)
     throw new CodedError("NOT_FOUND", `there is no sealed content in ${tree} any more`);
@@ -271,11 +281,11 @@ export async function changeEmbargo(of: {
   const changes =
     untilMs === undefined
       ? [...leaves.keys()].map(deletion)
-      : // An update changes something: here, a file to what it is.
+      : // An update needs at least one change, so rewrite a file with its current content.
         [{ path, leaf, expect: fingerprint(leaf) }];
   const embargo = untilMs === undefined ? {} : { embargo: newTime(untilMs) };
   return publishChanges({
-    ...by,
+    ...rest,
     plan: { tree, baseHeight, changes },
     local: new Map(),
     ...embargo,

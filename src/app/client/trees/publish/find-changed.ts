@@ -10,11 +10,11 @@ import type { LocalLeaf } from "./local-tree.ts";
 export async function findChanged(files: Iterable<LocalLeaf>): Promise<LocalTreeError | undefined> {
   for (const { leaf, file } of files) {
     if (leaf.kind !== "file") continue;
-    const found = await lstat(file).catch(() => undefined);
-    if (found?.isFile() !== true || found.size !== leaf.size) return changedWhile(file);
+    const stats = await lstat(file).catch(() => undefined);
+    if (stats?.isFile() !== true || stats.size !== leaf.size) return changedWhile(file);
     // A file unmodified since this process started is the one that was scanned.
-    const isOld = Math.max(found.mtimeMs, found.ctimeMs) < performance.timeOrigin;
-    if (!isOld && (await hashFile(file)).digest !== leaf.digest) return changedWhile(file);
+    const isUnmodified = Math.max(stats.mtimeMs, stats.ctimeMs) < performance.timeOrigin;
+    if (!isUnmodified && (await hashFile(file)).digest !== leaf.digest) return changedWhile(file);
   }
   return undefined;
 }

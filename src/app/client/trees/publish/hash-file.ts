@@ -3,7 +3,7 @@ import { open } from "node:fs/promises";
 import { type Digest, limits } from "../../../../core/base/index.ts";
 import { ChunkSums } from "../read/chunk-sums.ts";
 
-const chunk = limits.blobChunkBytes;
+const chunkBytes = limits.blobChunkBytes;
 
 /** Size and digests of a large file. */
 export interface HashedFile {
@@ -19,7 +19,7 @@ export async function hashFile(file: string): Promise<HashedFile> {
   const hash = createHash("sha256");
   const sums = new ChunkSums();
   let size = 0;
-  for await (const piece of piecesOf(file, Buffer.allocUnsafe(4 * chunk))) {
+  for await (const piece of readPieces(file, Buffer.allocUnsafe(4 * chunkBytes))) {
     hash.update(piece);
     sums.update(piece);
     size += piece.length;
@@ -34,16 +34,16 @@ export function hashChunks(bytes: Uint8Array): Uint8Array {
   return sums.list();
 }
 
-/** Like {@link hashFile}, but `elsewhere` runs {@link hashChunks} meanwhile, on memory that threads can share. */
+/** Like {@link hashFile}, but `hashInWorker` runs {@link hashChunks} in parallel, on shared memory. */
 export async function hashFileOnTwoCores(
   file: string,
-  elsewhere: (bytes: Uint8Array) => Promise<Uint8Array>,
+  hashInWorker: (bytes: Uint8Array) => Promise<Uint8Array>,
 ): Promise<HashedFile> {
   const hash = createHash("sha256");
   const sums: Uint8Array[] = [];
   let size = 0;
-  for await (const piece of piecesOf(file, Buffer.from(new SharedArrayBuffer(32 * chunk)))) {
-    const chunks = elsewhere(piece);
+  for await (const piece of readPieces(file, Buffer.from(new SharedArrayBuffer(32 * chunkBytes)))) {
+    const chunks = hashInWorker(piece);
     hash.update(piece);
     sums.push(await chunks);
     size += piece.length;
@@ -51,15 +51,18 @@ export async function hashFileOnTwoCores(
   return { digest: hash.digest("hex") as Digest, size, sums: new Uint8Array(Buffer.concat(sums)) };
 }
 
-/** Reads a file into one buffer, in pieces of whole chunks. New memory for each would make V8 collect again and again. */
-async function* piecesOf(file: string, room: Buffer): AsyncGenerator<Uint8Array> {
+/**
+ * Reads a file in pieces of whole chunks, reusing one buffer. A new buffer for each would keep V8's garbage collector
+ * busy.
+ */
+async function* readPieces(file: string, buffer: Buffer): AsyncGenerator<Uint8Array> {
   const handle = await open(file);
   try {
     for (let filled = 0; ; ) {
-      const { bytesRead } = await handle.read(room, filled, room.length - filled, null);
+      const { bytesRead } = await handle.read(buffer, filled, buffer.length - filled, null);
       filled += bytesRead;
-      if (bytesRead > 0 && filled < room.length) continue;
-      if (filled > 0) yield room.subarray(0, filled);
+      if (bytesRead > 0 && filled < buffer.length) continue;
+      if (filled > 0) yield buffer.subarray(0, filled);
       if (bytesRead === 0) return;
       filled = 0;
     }

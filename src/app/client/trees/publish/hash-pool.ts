@@ -4,38 +4,38 @@ import { setImmediate } from "node:timers/promises";
 import type { Tinypool } from "tinypool";
 import { type HashedFile, hashFile, hashFileOnTwoCores } from "./hash-file.ts";
 
-/** Smaller files are hashed before a thread would have started. */
-const worthThreadsBytes = 16 * 1024 * 1024;
+/** Hashing a smaller file takes less time than starting a thread. */
+const threadedBytesMin = 16 * 1024 * 1024;
 
-/** Hashes files in up to one thread a core. A single large file is hashed by two of them. */
+/** Hashes files in up to one thread per core. A single large file is hashed by two threads. */
 export class HashPool {
   #pool: Promise<Tinypool> | undefined;
-  /** Large files that were asked for so far. */
-  #large = 0;
+  /** Number of large files submitted so far. */
+  #largeFileCount = 0;
   readonly #stop = new AbortController();
 
   async hash(file: string, bytes: number): Promise<HashedFile> {
-    if (bytes < worthThreadsBytes) return hashFile(file);
-    this.#large++;
-    // A scan names the next files in the same turn.
+    if (bytes < threadedBytesMin) return hashFile(file);
+    this.#largeFileCount++;
+    // A scan submits its next files in the same iteration of the event loop.
     await setImmediate();
     this.#stop.signal.throwIfAborted();
-    const isAlone = this.#large === 1;
+    const isOnlyLargeFile = this.#largeFileCount === 1;
     this.#pool ??= openPool();
     const pool = await this.#pool;
-    const run = async <T>(name: "hashFile" | "hashChunks", of: unknown): Promise<T> => {
+    const run = async <T>(name: "hashFile" | "hashChunks", input: unknown): Promise<T> => {
       this.#stop.signal.throwIfAborted();
-      return pool.run(of, { name });
+      return pool.run(input, { name });
     };
-    if (isAlone) return hashFileOnTwoCores(file, (piece) => run("hashChunks", piece));
+    if (isOnlyLargeFile) return hashFileOnTwoCores(file, (piece) => run("hashChunks", piece));
     return run<HashedFile>("hashFile", file).catch(async (error: unknown) => {
-      // The error of a thread has no code. If the file is gone or forbidden, this one has.
+      // An error from a thread has no code. If the file is missing or unreadable, this call throws one that has.
       await access(file, constants.R_OK);
       throw error;
     });
   }
 
-  /** Also ends the hashing of large files. */
+  /** Also aborts the hashing of large files. */
   async close(): Promise<void> {
     this.#stop.abort();
     await (await this.#pool)?.destroy();

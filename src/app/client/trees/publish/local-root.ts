@@ -10,7 +10,7 @@ import {
 /** Returns the root of the tree that local leaves form, and adds its nodes to `nodes`. */
 export function rootOfLeaves(
   leaves: ReadonlyMap<string, { readonly leaf: Leaf }>,
-  /** Bound: one call: the nodes of one local tree. */
+  /** Bound: the nodes of one local tree; lives for one call. */
   nodes = new Map<Digest, Uint8Array>(),
 ): Digest | undefined {
   const store = new DirectoryStore(
@@ -19,9 +19,9 @@ export function rootOfLeaves(
   );
   const changes: Change[] = [];
   for (const [path, { leaf }] of leaves) changes.push({ path, leaf, expect: "anything" });
-  const made = applyChanges(store, undefined, changes);
-  assert(made.kind === "applied", "a directory's paths do not collide");
-  return made.root;
+  const result = applyChanges(store, undefined, changes);
+  assert(result.kind === "applied", "a directory's paths do not collide");
+  return result.root;
 }
 
 /** Returns the differences between an absent tree and local leaves, depth first in name order. */

@@ -12,19 +12,23 @@ import { stretchMs, walkLocal } from "./walk-local.ts";
 
 /** A leaf of a local directory, and the file it describes. */
 export interface LocalLeaf {
+  /** The file or link, as a tree describes it. */
   readonly leaf: Leaf;
+  /** Its path on the local file system. */
   readonly file: string;
 }
 
-const parallel = 8;
+const scanConcurrency = 8;
 /** Files up to this size are read into memory. */
-const wholeBytesMax = limits.blobChunkBytes;
+const inMemoryBytesMax = limits.blobChunkBytes;
 
 interface ScanOptions {
+  /** Called after each path, with the number of scanned paths and their total. */
   readonly onFile?: (done: number, total: number) => void;
+  /** Lets the scan skip files that have not changed since an earlier one. */
   readonly cache?: ScanCache;
   /** Called for each path that a tree cannot hold. Without it, the first such path is an error. */
-  readonly onOmitted?: (path: string, why: string) => void;
+  readonly onOmitted?: (path: string, reason: string) => void;
   /** Called for each empty directory: a tree holds only files and links. */
   readonly onEmptyDirectory?: (path: string) => void;
 }
@@ -42,10 +46,12 @@ export async function scanDirectory(
   if (!(await stat(directory).catch(() => undefined))?.isDirectory()) {
     throw new LocalTreeError(`${directory} is not a directory`);
   }
-  const omit = (path: string, why: string): void => {
+  const omit = (path: string, reason: string): void => {
     if (options.onOmitted === undefined)
-      throw new LocalTreeError(`${JSON.stringify(path)} cannot be in a tree: ${why}; leave it out`);
-    options.onOmitted(path, why);
+      throw new LocalTreeError(
+        `${JSON.stringify(path)} cannot be in a tree: ${reason}; leave it out`,
+      );
+    options.onOmitted(path, reason);
   };
   const root = await realpath(directory);
   const { paths, emptyDirectories, unreadable } = await walkLocal(root);
@@ -55,23 +61,23 @@ export async function scanDirectory(
   const pool = new HashPool();
   let next = 0;
   let done = 0;
-  let pauseMs = performance.now() + stretchMs;
+  let yieldAtMs = performance.now() + stretchMs;
   const work = async (): Promise<void> => {
     for (let path = paths[next++]; path !== undefined; path = paths[next++]) {
       const file = `${root}/${path}`;
-      const found = leafOf(file, { cache, path, pool });
-      // Most files need no wait, and a promise would take as long as looking at them.
-      const leaf = found instanceof Promise ? await found : found;
+      const result = scanLeaf(file, { cache, path, pool });
+      // Most files are handled synchronously, and awaiting would take as long as scanning them.
+      const leaf = result instanceof Promise ? await result : result;
       if ("omitted" in leaf) omit(path, leaf.omitted);
       else leaves.set(path, { leaf, file });
       onFile?.(++done, paths.length);
-      if (performance.now() < pauseMs) continue;
+      if (performance.now() < yieldAtMs) continue;
       await setImmediate();
-      pauseMs = performance.now() + stretchMs;
+      yieldAtMs = performance.now() + stretchMs;
     }
   };
   try {
-    await Promise.all(Array.from({ length: parallel }, work));
+    await Promise.all(Array.from({ length: scanConcurrency }, work));
   } catch (error) {
     // Stop the other workers.
     next = paths.length;
@@ -86,7 +92,7 @@ export async function scanDirectory(
 export async function scanFile(file: string): Promise<LocalLeaf> {
   const pool = new HashPool();
   try {
-    const leaf = await leafOf(file, { cache: undefined, path: "file", pool });
+    const leaf = await scanLeaf(file, { cache: undefined, path: "file", pool });
     if ("omitted" in leaf) throw new LocalTreeError(`${file}: ${leaf.omitted}`);
     return { leaf, file };
   } finally {
@@ -98,35 +104,37 @@ interface Omitted {
   readonly omitted: string;
 }
 
-function leafOf(file: string, known: Known): Promise<Leaf> | Leaf | Omitted {
+function scanLeaf(file: string, context: ScanContext): Promise<Leaf> | Leaf | Omitted {
   const fail = (error: unknown): never => {
     throw localFault(file, error);
   };
   try {
-    const found = lookAt(file, known);
-    return found instanceof Promise ? found.catch(fail) : found;
+    const result = readLeaf(file, context);
+    return result instanceof Promise ? result.catch(fail) : result;
   } catch (error) {
     return fail(error);
   }
 }
 
-/** No update can name a path that begins with U+FEFF, and hosts of earlier releases stop at such a name further down. */
-const markedName = /(^|\/)\uFEFF/;
+/**
+ * No update can name a path that starts with U+FEFF, and hosts of earlier releases stop at such a name at any depth.
+ */
+const nameWithBom = /(^|\/)\uFEFF/;
 
-function lookAt(file: string, known: Known): Promise<Leaf> | Leaf | Omitted {
-  if (markedName.test(known.path)) return { omitted: "a name begins with a byte order mark" };
+function readLeaf(file: string, context: ScanContext): Promise<Leaf> | Leaf | Omitted {
+  if (nameWithBom.test(context.path)) return { omitted: "a name begins with a byte order mark" };
   const stat = lstatSync(file);
-  const remembered = stat.isFile() ? known.cache?.leafOf(known.path, stat) : undefined;
-  if (remembered !== undefined) return remembered;
-  const names = parsePath(known.path);
+  const cached = stat.isFile() ? context.cache?.leafOf(context.path, stat) : undefined;
+  if (cached !== undefined) return cached;
+  const names = parsePath(context.path);
   if (!names.ok) return { omitted: names.error.detail };
-  if (stat.isSymbolicLink()) return linkAt(file, known);
+  if (stat.isSymbolicLink()) return readLink(file, context);
   if (!stat.isFile()) return { omitted: "it is neither a file nor a link" };
   const executable = (stat.mode & 0o111) !== 0;
-  if (stat.size > wholeBytesMax) return largeLeaf(file, { stat, executable, known });
+  if (stat.size > inMemoryBytesMax) return hashLargeFile(file, { stat, executable, context });
   // A synchronous read of a small file costs less than a stream or the thread pool.
   const bytes = readFileSync(file);
-  return noted(known, stat, {
+  return addToCache(context, stat, {
     kind: "file",
     digest: sha256(bytes),
     size: bytes.length,
@@ -135,19 +143,19 @@ function lookAt(file: string, known: Known): Promise<Leaf> | Leaf | Omitted {
 }
 
 /** Reads a link as bytes, and omits it if its target is not UTF-8: decoding would alter the target. */
-function linkAt(file: string, known: Known): Leaf | Omitted {
+function readLink(file: string, context: ScanContext): Leaf | Omitted {
   const target = readlinkSync(file, "buffer");
   if (!isUtf8(target)) return { omitted: "the link's target is not UTF-8" };
   if (target.toString().startsWith("\uFEFF"))
     return { omitted: "the link's target begins with a byte order mark" };
   if (target.length > limits.symlinkBytesMax)
     return { omitted: `the link's target is longer than ${limits.symlinkBytesMax} bytes` };
-  known.cache?.noteLink(known.path, target.toString());
+  context.cache?.noteLink(context.path, target.toString());
   return { kind: "link", target: target.toString() };
 }
 
 /** Path of a file in the tree, with the caches and threads of the scan. */
-interface Known {
+interface ScanContext {
   readonly cache: ScanCache | undefined;
   readonly path: string;
   readonly pool: HashPool;
@@ -155,17 +163,17 @@ interface Known {
 
 type FileLeaf = Extract<Leaf, { kind: "file" }>;
 
-function noted(known: Known, stat: Stats, leaf: FileLeaf): FileLeaf {
-  if (leaf.size === stat.size) known.cache?.noteFile(known.path, stat, leaf);
+function addToCache(context: ScanContext, stat: Stats, leaf: FileLeaf): FileLeaf {
+  if (leaf.size === stat.size) context.cache?.noteFile(context.path, stat, leaf);
   return leaf;
 }
 
-async function largeLeaf(
+async function hashLargeFile(
   file: string,
-  { stat, executable, known }: { stat: Stats; executable: boolean; known: Known },
+  { stat, executable, context }: { stat: Stats; executable: boolean; context: ScanContext },
 ): Promise<FileLeaf> {
-  const { digest, size, sums } = await known.pool.hash(file, stat.size);
-  return noted(known, stat, {
+  const { digest, size, sums } = await context.pool.hash(file, stat.size);
+  return addToCache(context, stat, {
     kind: "file",
     digest,
     size,

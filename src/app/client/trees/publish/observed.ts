@@ -3,34 +3,41 @@ import * as v from "valibot";
 import { CodedError, type Digest } from "../../../../core/base/index.ts";
 import { askFields } from "../../../shared/http/index.ts";
 
-/** What one writer reports about an update that waits until enough writers have seen its bytes at their source. */
+/** One writer's report on an imported update, which waits until enough writers have verified it against its source. */
 export interface Witnessed {
+  /** The writer's URL. */
   readonly writer: string;
+  /**
+   * `looking`: still fetching or checking. `seen`: the source has the same content. `refused`: the check failed.
+   * `not-asked`: the writer does not check this source. `silent`: no valid response. `done`: the update is no longer
+   * pending.
+   */
   readonly state: "looking" | "seen" | "refused" | "not-asked" | "silent" | "done";
+  /** The writer's explanation; may be empty. */
   readonly detail: string;
 }
 
-/** Too few writers saw the content of the update at its source. */
+/** Too few writers found the update's content at its source. */
 export class NotWitnessedError extends Error {
   override readonly name = "NotWitnessedError";
   readonly code = "NOT_WITNESSED";
   readonly rows: readonly Witnessed[];
   constructor(rows: readonly Witnessed[], observers: number) {
-    const told = rows.map(
+    const lines = rows.map(
       ({ writer, state, detail }) => `\n  ${writer}: ${state}${detail === "" ? "" : `: ${detail}`}`,
     );
     super(
-      `not admitted: fewer than ${observers} writers saw the same content at the source${told.join("")}\nit is published if they see it within a day; check the source and the writers' [[import]] settings, then import again`,
+      `not admitted: fewer than ${observers} writers saw the same content at the source${lines.join("")}\nit is published if they see it within a day; check the source and the writers' [[import]] settings, then import again`,
     );
     this.rows = rows;
   }
 }
 
 const pollMs = 300;
-/** Milliseconds after which writers that still look no longer extend the wait. A large archive may take hours. */
-const longestMs = 2 * 3_600_000;
+/** Milliseconds after which running checks no longer extend the wait. A large archive may take hours. */
+const waitMsMax = 2 * 3_600_000;
 
-const answerSchema = v.variant("state", [
+const responseSchema = v.variant("state", [
   v.object({ state: v.picklist(["finished", "settled"]) }),
   v.object({
     state: v.literal("pending"),
@@ -43,46 +50,46 @@ const answerSchema = v.variant("state", [
   }),
 ]);
 
-/** Asks one writer. It counts as silent if it does not know the update, or if its answer is malformed. */
-async function askOne(writer: string, id: Digest): Promise<Witnessed> {
+/** Queries one writer. It counts as silent if it does not know the update, or if its response is malformed. */
+async function fetchWitnessReport(writer: string, id: Digest): Promise<Witnessed> {
   const url = `${writer}/.smalti/v1/updates/${id}`;
   const json = await askFields(url, { timeoutMs: 5000 }).catch(() => undefined);
-  const answer = v.safeParse(answerSchema, json);
-  if (!answer.success) return { writer, state: "silent", detail: "" };
-  if (answer.output.state !== "pending") return { writer, state: "done", detail: "" };
-  // The writer still fetches the content.
-  const { state, detail } = answer.output.witness ?? { state: "looking", detail: "" };
+  const response = v.safeParse(responseSchema, json);
+  if (!response.success) return { writer, state: "silent", detail: "" };
+  if (response.output.state !== "pending") return { writer, state: "done", detail: "" };
+  // The writer is still fetching the content.
+  const { state, detail } = response.output.witness ?? { state: "looking", detail: "" };
   return { writer, state, detail };
 }
 
 /**
- * Resolves when `believed` writers report that the order decided on the update. The receipt is the proof. Throws
- * {@link NotWitnessedError} after `timeoutMs` in which too few writers could still see the content, because the others
- * refused or are silent. Throws NO_QUORUM if fewer than `believed` writers know the update: then it is not ordered.
+ * Resolves when `believed` writers report that the update has an outcome; the receipt proves it later. Throws {@link
+ * NotWitnessedError} once too few writers could still confirm the content for `timeoutMs`, because the others refused
+ * or are silent. Throws NO_QUORUM if fewer than `believed` writers know the update: then it was not ordered.
  */
 export async function untilWitnessed(options: {
   readonly writers: readonly string[];
   readonly id: Digest;
   readonly observers: number;
-  /** Number of writers of which at least one is honest. */
+  /** Number of writers that must agree, so that at least one of them is honest. */
   readonly believed: number;
   readonly timeoutMs: number;
   readonly onSeen?: ((rows: readonly Witnessed[]) => void) | undefined;
 }): Promise<void> {
   const { writers, id, observers, believed, timeoutMs, onSeen } = options;
   const startedMs = performance.now();
-  let hopefulMs = startedMs;
+  let lastViableMs = startedMs;
   for (;;) {
-    const rows = await Promise.all(writers.map((writer) => askOne(writer, id)));
+    const rows = await Promise.all(writers.map((writer) => fetchWitnessReport(writer, id)));
     onSeen?.(rows);
-    const count = (wanted: Witnessed["state"]): number =>
-      rows.filter(({ state }) => state === wanted).length;
+    const count = (expected: Witnessed["state"]): number =>
+      rows.filter(({ state }) => state === expected).length;
     if (count("done") >= believed) return;
     const [looking, seen] = [count("looking"), count("seen")];
-    // Wait only while a writer looks and its result can matter, and never longer than `longestMs`.
-    const isOpen = looking > 0 && looking + seen >= observers;
-    if (isOpen && performance.now() < startedMs + longestMs) hopefulMs = performance.now();
-    if (performance.now() > hopefulMs + timeoutMs) {
+    // Extend the wait only while a running check can still decide the outcome, and never beyond `waitMsMax`.
+    const canSucceed = looking > 0 && looking + seen >= observers;
+    if (canSucceed && performance.now() < startedMs + waitMsMax) lastViableMs = performance.now();
+    if (performance.now() > lastViableMs + timeoutMs) {
       if (writers.length - count("silent") >= believed)
         throw new NotWitnessedError(rows, observers);
       throw new CodedError("NO_QUORUM", `the update ${id} was not ordered`);

@@ -11,7 +11,7 @@ export interface BlobSums {
   readonly size: number;
   readonly chunkBytes: number;
   readonly sums: readonly number[];
-  /** An earlier blob, and what the server found the two to share. */
+  /** An earlier blob, and the overlap with it that the server found. */
   readonly splice?: (Overlap & { readonly digest: string }) | undefined;
 }
 
@@ -24,43 +24,46 @@ export interface Overlap {
 /** Reads bytes `start` to `end` (exclusive) of a local blob. They are valid until the next call. */
 export type ReadLocal = (start: number, end: number) => Promise<Uint8Array>;
 
-const chunkBounds = { least: 4096, most: 16 * 1024 * 1024 };
+const chunkBounds = { min: 4096, max: 16 * 1024 * 1024 };
 
 /**
- * Asks a server for the checksums of a blob. Returns `undefined` if the answer is malformed.
+ * Fetches the checksums of a blob from a server. Returns `undefined` if the response is malformed.
  *
- * @throws {ServerError} if it has none: it may not have the blob yet
+ * @throws {ServerError} if the server has none; it may not have the blob yet
  */
 export async function askSums(
   server: string,
   digest: Digest,
   options: Pick<Ask, "timeoutMs" | "signal" | "reach"> = {},
 ): Promise<BlobSums | undefined> {
-  return sumsOf(await askFields(`${server}/.smalti/v1/blobs/${digest}/sums`, options));
+  return parseSums(await askFields(`${server}/.smalti/v1/blobs/${digest}/sums`, options));
 }
 
-function sumsOf({ size, chunkBytes, sums, splice }: Fields): BlobSums | undefined {
+function parseSums({ size, chunkBytes, sums, splice }: Fields): BlobSums | undefined {
   if (!isNatural(size) || !isNatural(chunkBytes) || typeof sums !== "string") return undefined;
-  if (chunkBytes < chunkBounds.least || chunkBytes > chunkBounds.most) return undefined;
+  if (chunkBytes < chunkBounds.min || chunkBytes > chunkBounds.max) return undefined;
   const bytes = fromBase64(sums);
   if (bytes?.length !== 4 * Math.ceil(size / chunkBytes)) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const list = Array.from({ length: bytes.length / 4 }, (_, i) => view.getUint32(4 * i));
-  return { size, chunkBytes, sums: list, splice: spliceIn(splice) };
+  return { size, chunkBytes, sums: list, splice: parseSplice(splice) };
 }
 
-function spliceIn(said: unknown): BlobSums["splice"] {
-  const { digest, prefix, suffix } = rowsOf([said], 1)[0] ?? {};
-  const isWhole = typeof digest === "string" && isNatural(prefix) && isNatural(suffix);
-  return isWhole ? { digest, prefix, suffix } : undefined;
+function parseSplice(value: unknown): BlobSums["splice"] {
+  const { digest, prefix, suffix } = rowsOf([value], 1)[0] ?? {};
+  const isValid = typeof digest === "string" && isNatural(prefix) && isNatural(suffix);
+  return isValid ? { digest, prefix, suffix } : undefined;
 }
-
-/** Most bytes that a stated overlap may leave out. A comparison of chunks misses up to one chunk at each end, too. */
-const unstatedBytesMax = 2 * limits.blobChunkBytes;
 
 /**
- * Returns what the server says that its blob shares with a local one, if that is nearly all of the shorter one. A server
- * that states too little could otherwise make hosts fetch much more than has changed, and pass that on.
+ * Maximum number of bytes that a claimed overlap may leave out. A chunk comparison also misses up to one chunk at each
+ * end.
+ */
+const uncoveredBytesMax = 2 * limits.blobChunkBytes;
+
+/**
+ * Returns the overlap with a local blob that the server claims, if it covers nearly all of the shorter blob. A server
+ * that understates it could otherwise make hosts fetch much more than has changed, and pass the claim on.
  */
 export function statedOverlap(
   { size, splice }: BlobSums,
@@ -69,7 +72,7 @@ export function statedOverlap(
   if (splice?.digest !== local.digest) return undefined;
   const { prefix, suffix } = splice;
   const rest = Math.min(size, local.size) - prefix - suffix;
-  return rest >= 0 && rest <= unstatedBytesMax ? { prefix, suffix } : undefined;
+  return rest >= 0 && rest <= uncoveredBytesMax ? { prefix, suffix } : undefined;
 }
 
 /** Bytes to read at a time, but at least one chunk. */
@@ -88,12 +91,12 @@ export async function overlapOf(
   const isInBoth = (i: number): boolean => (i + 1) * chunkBytes <= Math.min(size, local.size);
   const prefix = chunkBytes * (await countEqual(remote, local, all.filter(isInBoth)));
   const shift = local.size - size;
-  const isBehind = (i: number): boolean => i * chunkBytes + Math.min(0, shift) >= prefix;
-  const fromEnd = await countEqual(remote, local, all.filter(isBehind).reverse(), shift);
+  const isAfterPrefix = (i: number): boolean => i * chunkBytes + Math.min(0, shift) >= prefix;
+  const fromEnd = await countEqual(remote, local, all.filter(isAfterPrefix).reverse(), shift);
   return { prefix, suffix: fromEnd === 0 ? 0 : size - (sums.length - fromEnd) * chunkBytes };
 }
 
-/** Counts the leading items of `chunks` whose bytes the local blob has too, `shift` bytes further on. */
+/** Counts the leading items of `chunks` that match the local blob at an offset of `shift` bytes. */
 // biome-ignore lint/complexity/useMaxParams: two blobs, and where in them
 async function countEqual(
   { size, chunkBytes, sums }: BlobSums,
@@ -103,15 +106,15 @@ async function countEqual(
 ): Promise<number> {
   const startOf = (i: number): number => i * chunkBytes;
   const endOf = (i: number): number => Math.min(size, startOf(i + 1));
-  const atOnce = Math.max(1, Math.floor(windowBytes / chunkBytes));
-  for (let done = 0; done < chunks.length; done += atOnce) {
-    const some = chunks.slice(done, done + atOnce);
-    const [first, last] = [Math.min(...some), Math.max(...some)];
+  const chunksPerRead = Math.max(1, Math.floor(windowBytes / chunkBytes));
+  for (let done = 0; done < chunks.length; done += chunksPerRead) {
+    const batch = chunks.slice(done, done + chunksPerRead);
+    const [first, last] = [Math.min(...batch), Math.max(...batch)];
     const bytes = await local.read(startOf(first) + shift, endOf(last) + shift);
     const isEqual = (i: number): boolean =>
       crc32(bytes.subarray(startOf(i) - startOf(first), endOf(i) - startOf(first))) === sums[i];
-    const differs = some.findIndex((i) => !isEqual(i));
-    if (differs >= 0) return done + differs;
+    const firstMismatch = batch.findIndex((i) => !isEqual(i));
+    if (firstMismatch >= 0) return done + firstMismatch;
   }
   return chunks.length;
 }

@@ -13,36 +13,39 @@ class TooManyDeletionsError extends Error {
   readonly code = "TOO_MANY_DELETIONS";
 }
 
-/** Deletions that are always allowed, whatever their share. */
-const deletionsAlwaysMost = 10;
+/** Number of deletions that is always allowed, whatever fraction of the tree it is. */
+const deletionsAlwaysAllowed = 10;
 
 /** The changes that publishing would make. */
 export interface Plan {
+  /** Name of the tree. */
   readonly tree: string;
+  /** Height of the state with which the directory was compared. */
   readonly baseHeight: number;
   readonly added: readonly string[];
   readonly changed: readonly string[];
   readonly deleted: readonly string[];
-  /** Number of paths that only the tree has and that stay. */
+  /** Number of paths that exist only in the tree and are not deleted. */
   readonly kept: number;
-  /** Number of files in the tree. */
+  /** Number of files in the tree before the update. Valid only if `localFiles` was given. */
   readonly before: number;
   readonly changes: readonly Change[];
-  /** Digest of a file's new content → digest of its old content, so that only the difference need be sent. */
+  /** Digest of a file's new content → digest of its old content, so that only the delta needs to be sent. */
   readonly bases: ReadonlyMap<Digest, Digest>;
 }
 
 /**
  * Whether the tree equals the local directory after the plan was published as `height`. This holds if the tree keeps no
- * other path and nobody published in between.
+ * other path and no other update came in between.
  */
 export function isLikeLocal(plan: Plan, height: number | undefined): boolean {
   return plan.kept === 0 && height === plan.baseHeight + 1;
 }
 
 /**
- * Plans the changes that turn a tree (`before`) into a local directory (`after`). Without `delete`, paths that only the
- * tree has stay. Throws KindChangedError if such a path is in the way.
+ * Plans the changes that turn a tree (`before` in each difference) into a local directory (`after`). Without `delete`,
+ * paths that exist only in the tree are kept. Throws KIND_CHANGED if such a path conflicts with a new one, because one
+ * is a directory and the other is not.
  */
 export function planPublish(options: {
   readonly tree: string;
@@ -74,21 +77,25 @@ export function planPublish(options: {
     changes.push({ path, leaf: after, expect });
     if (after?.kind === "file" && before?.kind === "file") bases.set(after.digest, before.digest);
   }
-  refuseInTheWay(tree, kept, added);
+  refuseKindChanges(tree, kept, added);
   const before = (options.localFiles ?? 0) - added.length + deleted.length + kept.size;
   return { tree, baseHeight, added, changed, deleted, kept: kept.size, before, changes, bases };
 }
 
-function refuseInTheWay(tree: string, kept: ReadonlySet<string>, added: readonly string[]): void {
+function refuseKindChanges(
+  tree: string,
+  kept: ReadonlySet<string>,
+  added: readonly string[],
+): void {
   if (kept.size === 0) return;
   const directories = new Set([...kept].flatMap(directoriesAbove));
   for (const path of added) {
-    const above = directoriesAbove(path).find((one) => kept.has(one));
-    const what = directories.has(path)
+    const blockingParent = directoriesAbove(path).find((parent) => kept.has(parent));
+    const problem = directories.has(path)
       ? `${JSON.stringify(path)} is a directory in the tree "${tree}", and a file or a link here`
-      : `${JSON.stringify(above)} is a file or a link in the tree "${tree}", and a directory here`;
-    if (directories.has(path) || above !== undefined)
-      throw new KindChangedError(`${what}; to replace it, publish with --delete`);
+      : `${JSON.stringify(blockingParent)} is a file or a link in the tree "${tree}", and a directory here`;
+    if (directories.has(path) || blockingParent !== undefined)
+      throw new KindChangedError(`${problem}; to replace it, publish with --delete`);
   }
 }
 
@@ -98,13 +105,20 @@ export function directoriesAbove(path: string): string[] {
   return names.slice(1).map((_, i) => names.slice(0, i + 1).join("/"));
 }
 
-/** Throws {@link TooManyDeletionsError} if more than a few files and more than `share` of all would be deleted. */
+/**
+ * Throws {@link TooManyDeletionsError} if more than a few files, and more than the fraction `share` of all, would be
+ * deleted.
+ */
 export function refuseMassDeletion(
   deleted: number,
-  { of, where, share }: { readonly of: number; readonly where: string; readonly share: number },
+  {
+    of: total,
+    where,
+    share,
+  }: { readonly of: number; readonly where: string; readonly share: number },
 ): void {
-  if (deleted <= deletionsAlwaysMost || deleted <= share * of) return;
+  if (deleted <= deletionsAlwaysAllowed || deleted <= share * total) return;
   throw new TooManyDeletionsError(
-    `${deleted} of ${of} files of ${where} would be deleted, more than ${Math.round(share * 100)} %; nothing was changed. If this is intended: --max-delete ${Math.ceil((100 * deleted) / of)}%`,
+    `${deleted} of ${total} files of ${where} would be deleted, more than ${Math.round(share * 100)} %; nothing was changed. If this is intended: --max-delete ${Math.ceil((100 * deleted) / total)}%`,
   );
 }

@@ -9,7 +9,7 @@ import { askAny } from "../read/any-server.ts";
 import { MirrorClient } from "../read/mirror-client.ts";
 import { NoHonestServerError } from "../read/server-pool.ts";
 
-/** Milliseconds for which no server may show the certified policy: another administrator may be changing it. */
+/** Milliseconds to retry while no server returns the certified policy: another administrator may be changing it. */
 const timeoutMs = 5000;
 const pauseMs = 100;
 
@@ -43,39 +43,39 @@ export async function policyVersion(trust: Trust, servers: readonly string[]): P
   return (await certifiedPolicy(trust, servers))?.version ?? 0;
 }
 
-/** Returns the policy that the newest certified state names; `undefined` if no server proves a state. */
+/** Returns the policy of the newest certified state; `undefined` if no server proves a state. */
 export async function certifiedPolicy(
   trust: Trust,
   servers: readonly string[],
 ): Promise<Policy | undefined> {
   const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
   for (const endMs = performance.now() + timeoutMs; ; await sleep(pauseMs)) {
-    const head = await headOf(client);
+    const head = await tryNewestHead(client);
     if (head === undefined) return undefined;
     try {
-      // One that kept the client waiting for the state comes last.
-      const inOrder = client.standings.map(({ url }) => url);
-      return await policyOf(head, trust, inOrder);
+      // A server that was slow to return the state comes last.
+      const ranked = client.standings.map(({ url }) => url);
+      return await policyOf(head, trust, ranked);
     } catch (error) {
       if (performance.now() > endMs) throw error;
     }
   }
 }
 
-/** Returns the policy that a state names. Rejects if no server has it, as after a later change of the policy. */
+/** Fetches the policy of a state. Rejects if no server has it, for example because the policy has changed since. */
 export async function policyOf(
   { policy: certified }: VerifiedHead,
   { network }: Trust,
   servers: readonly string[],
 ): Promise<Policy> {
-  const { answer } = await askAny(servers, (server, signal) =>
-    policyAt(server, { certified, network }, signal),
+  const { answer: response } = await askAny(servers, (server, signal) =>
+    fetchPolicyFrom(server, { certified, network }, signal),
   );
-  return answer;
+  return response;
 }
 
 /** Returns the newest state, or `undefined` if no server proves one. */
-function headOf(client: MirrorClient): Promise<VerifiedHead | undefined> {
+function tryNewestHead(client: MirrorClient): Promise<VerifiedHead | undefined> {
   return client.newestHead().catch((error: unknown) => {
     if (error instanceof NoHonestServerError) return undefined;
     throw error;
@@ -83,22 +83,22 @@ function headOf(client: MirrorClient): Promise<VerifiedHead | undefined> {
 }
 
 /**
- * Returns a server's policy. Throws `ServerError` if it is not the certified one. At the beginning of an epoch, a server
- * may have the next administrators already, while the newest certified state still names those before.
+ * Fetches a server's policy. Throws `ServerError` if it is not the certified one. At the start of an epoch, a server
+ * may already have the next administrators while the newest certified state still has the previous ones.
  */
-async function policyAt(
+async function fetchPolicyFrom(
   server: string,
   { certified, network }: { readonly certified: Digest; readonly network: Network },
   signal: AbortSignal,
 ): Promise<Policy> {
   const json = await askFields(`${server}/.smalti/v1/policy`, { signal });
-  const read = v.safeParse(policySchema, json);
-  if (read.success) {
+  const parsed = v.safeParse(policySchema, json);
+  if (parsed.success) {
     // A certified state is at most one epoch behind, and each attempt hashes the whole policy.
-    const last = lineageOf(network).slice(-2);
-    const known = last.map(({ configuration }) => configuration.administrators);
-    for (const administrators of [read.output.administrators, ...known]) {
-      const policy = { ...read.output, administrators };
+    const recentEpochs = lineageOf(network).slice(-2);
+    const known = recentEpochs.map(({ configuration }) => configuration.administrators);
+    for (const administrators of [parsed.output.administrators, ...known]) {
+      const policy = { ...parsed.output, administrators };
       if (policyDigest(policy) === certified) return policy;
     }
   }

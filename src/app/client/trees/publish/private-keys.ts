@@ -10,7 +10,7 @@ import { stretchMs } from "./walk-local.ts";
 
 /** Files up to this size are searched, bytes. Every secret file of smalti is smaller, also as UTF-16. */
 const searchedBytesMax = 65_536;
-/** Seeds in one text whose public key is computed, unless the text names the signer. */
+/** Maximum number of seeds in one text whose public key is computed, unless the text contains the signer's key. */
 const seedsMax = 64;
 /** The PKCS #8 encoding of an Ed25519 key, up to its seed (RFC 8410 §7). */
 const pkcs8Prefix = "302e020100300506032b657004220420";
@@ -38,13 +38,13 @@ function searchableText(bytes: Uint8Array): string {
   return buffer.toString("latin1").replaceAll("\0", "");
 }
 
-/** Names the share or the credentials that a text consists of; `undefined` for other texts. */
+/** Describes the key share or credentials that a text consists of; `undefined` for other texts. */
 function secretDocumentIn(text: string, path: string): string | undefined {
-  const json = objectOf(text);
+  const json = parseObject(text);
   const has = (...fields: readonly string[]): boolean => fields.every((name) => name in json);
   const isSavedShare = has("version", "group", "epoch", "index") && isDigest(json["share"]);
   if (isSavedShare || has("secret", "needs", "number", "bytes")) return "a share of a private key";
-  // Only the name tells real credentials from the examples in documentation.
+  // Only the file name distinguishes real credentials from examples in documentation.
   const mayBeReal = path === "" || posix.basename(path).startsWith("s3.json");
   return mayBeReal && has("accessKeyId", "secretAccessKey")
     ? "the credentials of a bucket"
@@ -52,7 +52,7 @@ function secretDocumentIn(text: string, path: string): string | undefined {
 }
 
 /** Parses a JSON object, after any byte order mark. Other texts give an empty object. */
-function objectOf(text: string): Readonly<Record<string, unknown>> {
+function parseObject(text: string): Readonly<Record<string, unknown>> {
   try {
     return { ...(JSON.parse(text.replace(/^[\x80-\xff]+/, "")) as object) };
   } catch {
@@ -67,13 +67,13 @@ function publicKeyOf(seed: string): string {
 }
 
 /**
- * Throws KEY_UNSAFE if bytes that are about to become public contain a secret of smalti. `what` names them for the user,
- * and `path` is their path in a tree. A key is recognised by its content: a seed together with the public key that
- * belongs to it. Examples with invented values are no keys.
+ * Throws KEY_UNSAFE if bytes that are about to become public contain a smalti secret. `label` names them for the user,
+ * and `path` is their path in a tree. A key is recognised by its content: a seed together with the matching public key.
+ * Examples with invented values therefore pass.
  */
 export function refuseSecret(
   bytes: Uint8Array,
-  what: string,
+  label: string,
   { allowPrivateKeys, signer, path = "" }: SecretPolicy & { readonly path?: string } = {},
 ): void {
   const text = searchableText(bytes);
@@ -82,17 +82,25 @@ export function refuseSecret(
   const seeds = [...text.matchAll(seedField)].slice(0, namesSigner ? undefined : seedsMax);
   const publicKeys = seeds.map(([, seed = ""]) => publicKeyOf(seed));
   if (signer !== undefined && publicKeys.includes(signer.publicKey))
-    throw unsafe(what, "a private key", ". This key signs the update, so no option allows it");
+    throw unsafeKeyError(
+      label,
+      "a private key",
+      ". This key signs the update, so no option allows it",
+    );
   if (allowPrivateKeys === true) return;
   const hasKey = publicKeys.some((publicKey) => text.includes(publicKey));
   const secret = hasKey ? "a private key" : secretDocumentIn(text, path);
   if (secret !== undefined)
-    throw unsafe(what, secret, ", or use --allow-private-keys if it is meant to be public");
+    throw unsafeKeyError(
+      label,
+      secret,
+      ", or use --allow-private-keys if it is meant to be public",
+    );
 }
 
-function unsafe(what: string, secret: string, advice: string): LocalTreeError {
+function unsafeKeyError(label: string, secret: string, advice: string): LocalTreeError {
   return new LocalTreeError(
-    `${what} contains ${secret}, which everybody could read; it was not sent. Keep secrets outside of what you publish${advice}`,
+    `${label} contains ${secret}, which everybody could read; it was not sent. Keep secrets outside of what you publish${advice}`,
     "KEY_UNSAFE",
   );
 }
@@ -103,19 +111,19 @@ export async function refuseSecretFiles(
   local: ReadonlyMap<string, LocalLeaf>,
   { allowPrivateKeys, signer }: SecretPolicy,
 ): Promise<void> {
-  let pauseMs = performance.now() + stretchMs;
+  let yieldAtMs = performance.now() + stretchMs;
   for (const { path, leaf } of changes) {
     const file = local.get(path)?.file;
     if (file === undefined || leaf?.kind !== "file" || leaf.size > searchedBytesMax) continue;
-    refuseSecret(contentOf(file), JSON.stringify(path), { allowPrivateKeys, signer, path });
-    if (performance.now() < pauseMs) continue;
+    refuseSecret(readOrEmpty(file), JSON.stringify(path), { allowPrivateKeys, signer, path });
+    if (performance.now() < yieldAtMs) continue;
     await setImmediate();
-    pauseMs = performance.now() + stretchMs;
+    yieldAtMs = performance.now() + stretchMs;
   }
 }
 
 /** A file that cannot be read cannot be uploaded either. The upload reports that, if the writers lack its content. */
-function contentOf(file: string): Uint8Array {
+function readOrEmpty(file: string): Uint8Array {
   try {
     return readFileSync(file);
   } catch {

@@ -27,18 +27,19 @@ import { type PublishProgress, settleMs, Upload } from "./upload.ts";
 export class ConflictError extends Error {
   override readonly name = "ConflictError";
   readonly code = "CONFLICT";
+  /** The conflicting paths. */
   readonly paths: readonly string[];
   constructor(tree: string, paths: readonly string[]) {
-    const shown = paths.slice(0, 10).map((path) => `\n  ${path}`);
-    const more = paths.length > shown.length ? `\n  … and ${paths.length - shown.length} more` : "";
+    const lines = paths.slice(0, 10).map((path) => `\n  ${path}`);
+    const more = paths.length > lines.length ? `\n  … and ${paths.length - lines.length} more` : "";
     super(
-      `another publisher changed ${paths.length} of these paths in "${tree}" first; nothing was applied:${shown.join("")}${more}\nlook at the newest state (smalti diff, smalti get), then publish again`,
+      `another publisher changed ${paths.length} of these paths in "${tree}" first; nothing was applied:${lines.join("")}${more}\nlook at the newest state (smalti diff, smalti get), then publish again`,
     );
     this.paths = paths;
   }
 }
 
-/** The update was ordered and refused for a reason other than a conflict. */
+/** The update was ordered, and then refused for a reason other than a conflict. `code` is the outcome in upper case. */
 export class RefusedError extends Error {
   override readonly name = "RefusedError";
   readonly code: string;
@@ -52,7 +53,9 @@ export class RefusedError extends Error {
 export class ApprovalNeededError extends Error {
   override readonly name = "ApprovalNeededError";
   readonly code = "APPROVAL_NEEDED";
+  /** The update's id, which the other publishers approve. */
   readonly id: Digest;
+  /** Number of signatures still needed. */
   readonly missing: number;
   constructor(id: Digest, missing: number) {
     super(
@@ -63,13 +66,15 @@ export class ApprovalNeededError extends Error {
   }
 }
 
-/** A receipt as JSON, and what it proves. */
+/** The result of a published update. */
 export interface Published {
+  /** The receipt as JSON. It can be verified offline with the genesis alone. */
   readonly receipt: unknown;
+  /** What the receipt proves. */
   readonly verified: VerifiedReceipt;
   /** The writer that accepted the update. */
   readonly writer: string;
-  /** Bytes of content sent, also to other writers that failed or were late. */
+  /** Bytes of content sent, including those sent to writers that failed or were slow. */
   readonly uploadedBytes: number;
 }
 
@@ -77,18 +82,21 @@ type Settled = Omit<Published, "uploadedBytes">;
 
 const waitS = 20;
 /** Milliseconds between two requests, in case a writer ignores `wait`. */
-const settlePauseMs = 100;
+const receiptPollMs = 100;
 
 /**
- * A writer is late once the receipt takes `times` as long as it took to hand the update over, and `leastMs` milliseconds
- * more. It may be keeping the update or its content from the others.
+ * A writer counts as slow once the receipt takes `factor` times as long as the submission, plus `extraMs` milliseconds.
+ * It may be withholding the update or its content from the other writers.
  */
-const late = { times: 4, leastMs: 3000 };
+const slowWriter = { factor: 4, extraMs: 3000 };
 
 /**
- * Publishes changes through the first of `writers` that accepts them. If that writer fails or is late, the same signed
+ * Publishes changes through the first of `writers` that accepts them. If that writer fails or is slow, the same signed
  * update goes through the next one. Resolves once the change is published and certified, and its receipt is verified.
- * Throws KEY_UNSAFE, before anything is sent, if a file contains a private key of smalti.
+ *
+ * Throws KEY_UNSAFE, before anything is sent, if a file contains a smalti private key. Also throws {@link
+ * ConflictError}, {@link RefusedError}, {@link ApprovalNeededError}, NOT_WITNESSED, LOCAL_CHANGED, and NO_QUORUM if no
+ * writer accepts the update.
  */
 export async function publishChanges(options: {
   readonly trust: Trust;
@@ -96,19 +104,20 @@ export async function publishChanges(options: {
   readonly signer: Signer;
   readonly plan: Pick<Plan, "tree" | "baseHeight" | "changes"> & Partial<Pick<Plan, "bases">>;
   readonly local: ReadonlyMap<string, LocalLeaf>;
-  /** External archive where enough writers must see the content before the update is published. */
+  /** External archive against which enough writers must verify the content before the update is published. */
   readonly source?: UpdateSource;
-  /** Encoded terms, if the update brings sealed content or changes when it opens. */
+  /** Encoded embargo terms, if the update carries encrypted content or changes its release time. */
   readonly embargo?: Uint8Array;
   /** Whether to publish private keys that are meant to be public, such as test fixtures. Never the key of `signer`. */
   readonly allowPrivateKeys?: boolean;
-  /** Milliseconds to go on waiting while too many writers refuse. Default: 30 s. */
+  /** Milliseconds to keep waiting while too few writers can confirm the content at `source`. Default: 30 s. */
   readonly witnessTimeoutMs?: number;
   /** @deprecated Use `witnessTimeoutMs`. */
   readonly witnessPatienceMs?: number;
+  /** Called with the report of every writer, each time they are polled about `source`. */
   readonly onWitnessed?: (rows: readonly Witnessed[]) => void;
   readonly onProgress?: (progress: PublishProgress) => void;
-  /** Called with a writer whose receipt is late, before another one gets the update too. */
+  /** Called when a writer's receipt is overdue, before the update is sent to another writer too. */
   readonly onLate?: (writer: string) => void;
 }): Promise<Published> {
   const { trust, signer, plan, source, embargo } = options;
@@ -134,17 +143,25 @@ export async function publishChanges(options: {
   const writers = await answeringFirst(options.writers);
   const { id } = update;
   const { onLate } = options;
-  const published = await throughAny(trust, { writers, id, onLate }, async (writer, signal) => {
-    const others = writers.filter((other) => other !== writer);
-    const early = new EarlyFetches({ record: update.record, plan, signer, others });
-    await upload.to(writer, { early, signal }).finally(() => early.stop());
-    if (source !== undefined) {
-      const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
-      const { onWitnessed: onSeen } = options;
-      const about = { id, observers: source.observers, believed: believedOf(trust, writers) };
-      await untilWitnessed({ writers: options.writers, ...about, timeoutMs, onSeen });
-    }
-  }).catch(async (error: unknown) => {
+  const published = await submitWithFailover(
+    trust,
+    { writers, id, onLate },
+    async (writer, signal) => {
+      const others = writers.filter((other) => other !== writer);
+      const earlyFetches = new EarlyFetches({ record: update.record, plan, signer, others });
+      await upload.to(writer, { early: earlyFetches, signal }).finally(() => earlyFetches.stop());
+      if (source !== undefined) {
+        const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
+        const { onWitnessed: onSeen } = options;
+        const witnessing = {
+          id,
+          observers: source.observers,
+          believed: agreementThreshold(trust, writers),
+        };
+        await untilWitnessed({ writers: options.writers, ...witnessing, timeoutMs, onSeen });
+      }
+    },
+  ).catch(async (error: unknown) => {
     const changed = plan.changes.flatMap(({ path }) => options.local.get(path) ?? []);
     throw (await findChanged(changed).catch(() => undefined)) ?? error;
   });
@@ -161,7 +178,7 @@ export async function publishChanges(options: {
 }
 
 /**
- * Submits an update, with its content, that its publisher signed for another group with the same past. Returns the
+ * Submits an update, with its content, that its publisher signed for another group with the same history. Returns the
  * outcome in this group: `published`, `conflict`, …
  */
 export async function resubmit(options: {
@@ -174,17 +191,19 @@ export async function resubmit(options: {
   const { trust, update, changes, files } = options;
   const upload = new Upload({ update, changes, files, bases: new Map(), onProgress: undefined });
   const writers = await answeringFirst(options.writers);
-  const { verified } = await throughAny(trust, { writers, id: update.id }, (writer, signal) =>
-    upload.to(writer, { signal }),
+  const { verified } = await submitWithFailover(
+    trust,
+    { writers, id: update.id },
+    (writer, signal) => upload.to(writer, { signal }),
   );
   return verified.outcome;
 }
 
 /**
- * Hands a record to writers in turn, until it has a receipt. A single refusal may be a lie, so it counts only if more than
- * f of them agree on it.
+ * Submits a record to one writer after another until there is a receipt. A single writer's refusal may be dishonest, so
+ * a refusal counts only if more than f writers agree on it.
  */
-async function throughAny(
+async function submitWithFailover(
   trust: Trust,
   {
     writers,
@@ -195,41 +214,43 @@ async function throughAny(
     readonly id: Digest;
     readonly onLate?: ((writer: string) => void) | undefined;
   },
-  handOver: (writer: string, signal: AbortSignal) => Promise<void>,
+  submit: (writer: string, signal: AbortSignal) => Promise<void>,
 ): Promise<Settled> {
-  let handed = 0;
-  const asked = await askMany<string, Settled>({
+  let submissions = 0;
+  const outcome = await askMany<string, Settled>({
     choice: new InOrder(writers),
     ask: async (writer, { signal, inTrouble }) => {
       const startedMs = performance.now();
-      await handOver(writer, signal);
-      const lateMs = late.leastMs + late.times * (performance.now() - startedMs);
-      // One of f + 1 is honest, so a further one would not help.
-      const isLast = ++handed > trust.network.faults.f || writer === writers.at(-1);
+      await submit(writer, signal);
+      const overdueMs = slowWriter.extraMs + slowWriter.factor * (performance.now() - startedMs);
+      // One of f + 1 writers is honest, so another would not help.
+      const isLast = ++submissions > trust.network.faults.f || writer === writers.at(-1);
       const tryNext = (): void => {
         onLate?.(writer);
         inTrouble("its receipt is late");
       };
-      const timer = isLast ? undefined : setTimeout(tryNext, lateMs);
-      return settle(trust, { writer, all: writers, signal }, id).finally(() => clearTimeout(timer));
+      const timer = isLast ? undefined : setTimeout(tryNext, overdueMs);
+      return awaitReceipt(trust, { writer, all: writers, signal }, id).finally(() =>
+        clearTimeout(timer),
+      );
     },
     // The update is ordered already. Another writer could do no more.
     isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
   });
-  for (const answer of asked.answers.values()) return answer;
-  const errors = [...asked.errors].map(([writer, error]) =>
+  for (const response of outcome.answers.values()) return response;
+  const errors = [...outcome.errors].map(([writer, error]) =>
     error instanceof ServerError
       ? error
       : new CodedError("NO_SERVER", `${writer}: ${causeOf(error)}`),
   );
-  const ofWriters = errors.filter((error) => !isReader(error));
-  const refusal = refusalOfMost(ofWriters, believedOf(trust, writers));
+  const writerErrors = errors.filter((error) => !isNotAWriter(error));
+  const refusal = refusalOfMost(writerErrors, agreementThreshold(trust, writers));
   if (refusal) throw refusal;
-  const told = errors.map(({ message }) => `\n  ${message}`);
-  throw new CodedError("NO_QUORUM", `no writer accepted it${told.join("")}`);
+  const lines = errors.map(({ message }) => `\n  ${message}`);
+  throw new CodedError("NO_QUORUM", `no writer accepted it${lines.join("")}`);
 }
 
-function isReader(error: unknown): boolean {
+function isNotAWriter(error: unknown): boolean {
   return error instanceof ServerError && error.code === "NOT_A_WRITER";
 }
 
@@ -238,17 +259,17 @@ function causeOf(error: unknown): string {
   return cause?.code ?? String(error);
 }
 
-/** Returns how many writers must say the same, so that one of them is honest; all of them if fewer are named. */
-function believedOf({ network }: Trust, writers: readonly string[]): number {
+/** Returns how many writers must agree so that one of them is honest: f + 1, or all if fewer are given. */
+function agreementThreshold({ network }: Trust, writers: readonly string[]): number {
   return Math.min(network.faults.f + 1, writers.length);
 }
 
 /**
- * Waits until the outcome of an update is certified, and verifies the receipt. Asks the writer that accepted the update
- * first, then the others in turn: any of them can supply the receipt, and one that always answers "pending" must not
- * block. Throws {@link ApprovalNeededError} once more than f writers say that signatures are missing.
+ * Waits until the outcome of an update is certified, and verifies the receipt. Polls the writer that accepted the
+ * update first, then the others in rotation: any of them can supply the receipt, and one that always responds "pending"
+ * must not block progress. Throws {@link ApprovalNeededError} once more than f writers report missing signatures.
  */
-async function settle(
+async function awaitReceipt(
   trust: Trust,
   {
     writer,
@@ -258,21 +279,21 @@ async function settle(
   id: Digest,
 ): Promise<Settled> {
   const startedMs = performance.now();
-  const asked = [writer, ...all.filter((other) => other !== writer)];
-  const unapproved = new Map<string, number>();
+  const servers = [writer, ...all.filter((other) => other !== writer)];
+  const missingByServer = new Map<string, number>();
   for (let i = 0; performance.now() < startedMs + settleMs; i++) {
-    const server = asked[i % asked.length] ?? writer;
+    const server = servers[i % servers.length] ?? writer;
     try {
-      const settled = await receiptFrom(trust, server, { id, signal });
+      const settled = await pollReceipt(trust, server, { id, signal });
       if (typeof settled !== "number") return { ...settled, writer };
-      unapproved.set(server, settled);
+      missingByServer.set(server, settled);
     } catch (error) {
       // Errors of other servers say nothing about the writer that accepted the update.
       if (server === writer) throw error;
     }
-    const missing = agreedIn([...unapproved.values()], believedOf(trust, all));
+    const missing = agreedCount([...missingByServer.values()], agreementThreshold(trust, all));
     if (missing > 0) throw new ApprovalNeededError(id, missing);
-    await sleep(settlePauseMs, undefined, { signal });
+    await sleep(receiptPollMs, undefined, { signal });
   }
   throw new CodedError(
     "NO_QUORUM",
@@ -280,14 +301,15 @@ async function settle(
   );
 }
 
-/** Returns the number above 0 that is said at least `times` times, or 0 if there is none. */
-function agreedIn(said: readonly number[], times: number): number {
-  const isAgreed = (one: number): boolean => said.filter((other) => other === one).length >= times;
-  return said.find((one) => one > 0 && isAgreed(one)) ?? 0;
+/** Returns the positive number that occurs at least `times` times, or 0 if there is none. */
+function agreedCount(counts: readonly number[], times: number): number {
+  const isAgreed = (count: number): boolean =>
+    counts.filter((other) => other === count).length >= times;
+  return counts.find((count) => count > 0 && isAgreed(count)) ?? 0;
 }
 
-/** Returns the verified receipt. While the server has none, returns the number of signatures that it says are missing. */
-async function receiptFrom(
+/** Returns the verified receipt or, while the server has none, the number of signatures that it reports as missing. */
+async function pollReceipt(
   trust: Trust,
   server: string,
   { id, signal }: { readonly id: Digest; readonly signal: AbortSignal },
@@ -317,12 +339,12 @@ export async function receiptOf(
   servers: readonly string[],
   id: Digest,
 ): Promise<VerifiedReceipt> {
-  const { answer } = await askAny(servers, async (server, signal) => {
-    const settled = await receiptFrom(trust, server, { id, signal });
+  const { answer: response } = await askAny(servers, async (server, signal) => {
+    const settled = await pollReceipt(trust, server, { id, signal });
     if (typeof settled !== "number") return settled.verified;
     throw new ServerError(server, 404, "NOT_FOUND", "it has no receipt for this update");
   });
-  return answer;
+  return response;
 }
 
 /**
@@ -334,25 +356,30 @@ export async function newestReceipt(
   servers: readonly string[],
   tree: string,
 ): Promise<Pick<Published, "receipt" | "verified">> {
-  const { answer } = await askAny(servers, async (server, signal) => {
+  const { answer: response } = await askAny(servers, async (server, signal) => {
     const url = `${server}/.smalti/v1/heights?limit=1&tree=${encodeURIComponent(tree)}`;
     const [newest] = rowsOf((await askFields(url, { signal }))["heights"], 1);
     const id = newest?.["update"];
-    const settled = isDigest(id) ? await receiptFrom(trust, server, { id, signal }) : 0;
+    const settled = isDigest(id) ? await pollReceipt(trust, server, { id, signal }) : 0;
     if (typeof settled === "number" || settled.verified.tree !== tree)
       throw new ServerError(url, 404, "NOT_FOUND", `it has no receipt for ${tree}`);
     return settled;
   });
-  return answer;
+  return response;
 }
 
-/** Adds the hops to the receipt's epoch, so that it can be checked offline with the genesis alone. */
+/**
+ * Adds the hops (epoch-change proofs) that lead to the receipt's epoch, so that the genesis alone verifies it offline.
+ */
 function withHops(receipt: unknown, { hops = [] }: Trust): unknown {
   if (hops.length === 0) return receipt;
   return { ...(receipt as object), epochs: hops.map(toBase64) };
 }
 
-/** Grants trees to a publisher. An empty list revokes all its rights. */
+/**
+ * Sets the trees to which a publisher may publish; an empty list revokes all its rights. `signer` is an administrator's
+ * key. Resolves once the change is certified. Throws {@link RefusedError}.
+ */
 export async function changePublisher(options: {
   readonly trust: Trust;
   readonly writers: readonly string[];
@@ -360,7 +387,7 @@ export async function changePublisher(options: {
   readonly publisher: SignedUpdate["record"]["publisher"];
   readonly name: string;
   readonly trees: readonly string[];
-  /** Updates accepted from the publisher an hour; `undefined` means the default limit. */
+  /** Updates per hour that are accepted from the publisher; `undefined` means the default limit. */
   readonly perHour?: number | undefined;
 }): Promise<Published> {
   const { trust, signer, publisher, name, trees, perHour } = options;
@@ -375,15 +402,19 @@ export async function changePublisher(options: {
     perHour,
   };
   const change = signPolicy(record, signer);
-  const published = await throughAny(trust, { writers, id: change.id }, async (writer, signal) => {
-    const headers = { "content-type": "application/octet-stream" };
-    await askFields(`${writer}/.smalti/v1/policy`, {
-      method: "POST",
-      body: change.wire,
-      headers,
-      signal,
-    });
-  });
+  const published = await submitWithFailover(
+    trust,
+    { writers, id: change.id },
+    async (writer, signal) => {
+      const headers = { "content-type": "application/octet-stream" };
+      await askFields(`${writer}/.smalti/v1/policy`, {
+        method: "POST",
+        body: change.wire,
+        headers,
+        signal,
+      });
+    },
+  );
   if (published.verified.outcome !== "published")
     throw new RefusedError(published.verified.outcome);
   return { ...published, uploadedBytes: 0 };

@@ -16,7 +16,7 @@ type Row = FileRow | readonly [string];
 type FileLeaf = Extract<Leaf, { kind: "file" }>;
 
 /** The cache as an earlier run saved it. */
-interface Remembered {
+interface SavedScan {
   readonly rows: ReadonlyMap<string, Row>;
   readonly writtenMs: number;
   /** Identifies these rows, so that a saved root can name the rows that it belongs to. */
@@ -34,32 +34,32 @@ const version = 4;
  */
 export class ScanCache {
   readonly #file: string;
-  /** Bound: one call: the rows of the last scan of one directory; constant. */
-  readonly #known: Remembered;
+  /** Bound: the rows of the last scan of one directory; never modified. */
+  readonly #saved: SavedScan;
   readonly #root: Digest | undefined;
-  /** Bound: one call: one row per local file. */
-  readonly #seen = new Map<string, Row>();
+  /** The rows of the current scan. Bound: one per local file. */
+  readonly #scanned = new Map<string, Row>();
   #id: string;
-  #hasNews = false;
+  #isDirty = false;
 
-  private constructor(file: string, known: Remembered, root: Digest | undefined) {
+  private constructor(file: string, saved: SavedScan, root: Digest | undefined) {
     this.#file = file;
-    this.#known = known;
-    this.#id = known.id;
+    this.#saved = saved;
+    this.#id = saved.id;
     this.#root = root;
   }
 
-  /** Opens the cache of `directory` below `caches`. A missing or damaged one, or one of an unknown version, is empty. */
+  /** Opens the cache of `directory` below `caches`. If it is missing, damaged or of an unknown version, it is empty. */
   static async open(caches: string, directory: string): Promise<ScanCache> {
     const name = createHash("sha256").update(realpathSync(directory)).digest("hex").slice(0, 32);
     const file = join(caches, `scan-${name}.json`);
-    const known = await readRows(file);
-    return new ScanCache(file, known, await readRoot(rootFile(file), known.id));
+    const saved = await readRows(file);
+    return new ScanCache(file, saved, await readRoot(rootFile(file), saved.id));
   }
 
   /** Returns the leaf of an unchanged file, `undefined` if the file must be read. */
   leafOf(path: string, stat: Stats): FileLeaf | undefined {
-    const row = this.#known.rows.get(path);
+    const row = this.#saved.rows.get(path);
     if (row === undefined || row.length === 1) return undefined;
     const [size, mtimeMs, ctimeMs, inode] = row;
     const isSame =
@@ -67,24 +67,25 @@ export class ScanCache {
       mtimeMs === stat.mtimeMs &&
       ctimeMs === stat.ctimeMs &&
       inode === stat.ino;
-    const isSettled = Math.max(mtimeMs, ctimeMs) + settledMs < this.#known.writtenMs;
+    const isSettled = Math.max(mtimeMs, ctimeMs) + settledMs < this.#saved.writtenMs;
     if (!isSame || !isSettled) return undefined;
-    this.#seen.set(path, row);
-    return fileIn(row);
+    this.#scanned.set(path, row);
+    return fileLeafFromRow(row);
   }
 
   /** `stat` must be from before the file was read: a file that changes during the read is then read again next time. */
   noteFile(path: string, stat: Stats, { digest, executable, chunks }: FileLeaf): void {
     const { size, mtimeMs, ctimeMs, ino } = stat;
     const row = [size, mtimeMs, ctimeMs, ino, executable ? 1 : 0, digest] as const;
-    this.#seen.set(path, chunks === undefined ? row : [...row, chunks]);
-    this.#hasNews = true;
+    this.#scanned.set(path, chunks === undefined ? row : [...row, chunks]);
+    this.#isDirty = true;
   }
 
+  /** Records the target of a symbolic link. */
   noteLink(path: string, target: string): void {
-    this.#seen.set(path, [target]);
-    const [before] = this.#known.rows.get(path) ?? [];
-    if (before !== target) this.#hasNews = true;
+    this.#scanned.set(path, [target]);
+    const [before] = this.#saved.rows.get(path) ?? [];
+    if (before !== target) this.#isDirty = true;
   }
 
   /**
@@ -96,26 +97,27 @@ export class ScanCache {
     local: ReadonlyMap<string, { readonly leaf: Leaf }>,
   ): readonly Difference[] | undefined {
     if (root === undefined || root !== this.#root) return undefined;
-    const { rows } = this.#known;
-    const found: Difference[] = [];
+    const { rows } = this.#saved;
+    const differences: Difference[] = [];
     const compare = (path: string, row: Row | undefined): void => {
-      const [before, after] = [row && leafIn(row), local.get(path)?.leaf];
+      const [before, after] = [row && leafFromRow(row), local.get(path)?.leaf];
       const isSame = before !== undefined && after !== undefined && sameLeaf(before, after);
-      if (!isSame) found.push({ path, before, after });
+      if (!isSame) differences.push({ path, before, after });
     };
     // An unchanged file keeps its row object.
     rows.forEach((row, path) => {
-      if (row !== this.#seen.get(path)) compare(path, row);
+      if (row !== this.#scanned.get(path)) compare(path, row);
     });
     for (const path of local.keys()) if (!rows.has(path)) compare(path, undefined);
-    return found.sort((a, b) => compareText(a.path, b.path));
+    return differences.sort((a, b) => compareText(a.path, b.path));
   }
 
+  /** Writes the rows of the current scan, if they differ from the saved ones. */
   async save(): Promise<void> {
-    if (!this.#hasNews && this.#seen.size === this.#known.rows.size) return;
+    if (!this.#isDirty && this.#scanned.size === this.#saved.rows.size) return;
     this.#id = randomUUID();
-    const files = [...this.#seen];
-    await replace(this.#file, { version, id: this.#id, writtenMs: Date.now(), files });
+    const files = [...this.#scanned];
+    await replaceFile(this.#file, { version, id: this.#id, writtenMs: Date.now(), files });
   }
 
   /**
@@ -127,19 +129,19 @@ export class ScanCache {
     local: ReadonlyMap<string, { readonly leaf: Leaf }>,
     proven?: Digest,
   ): Promise<void> {
-    const isKnown = this.#root !== undefined && this.#id === this.#known.id;
-    if (isKnown || local.size !== this.#seen.size) return;
+    const isKnown = this.#root !== undefined && this.#id === this.#saved.id;
+    if (isKnown || local.size !== this.#scanned.size) return;
     const root = proven ?? rootOfLeaves(local);
     if (root === undefined) return;
-    await replace(rootFile(this.#file), { of: this.#id, root }).catch(() => undefined);
+    await replaceFile(rootFile(this.#file), { of: this.#id, root }).catch(() => undefined);
   }
 }
 
-function leafIn(row: Row): Leaf {
-  return row.length === 1 ? { kind: "link", target: row[0] } : fileIn(row);
+function leafFromRow(row: Row): Leaf {
+  return row.length === 1 ? { kind: "link", target: row[0] } : fileLeafFromRow(row);
 }
 
-function fileIn([size, , , , isExecutable, digest, chunks]: FileRow): FileLeaf {
+function fileLeafFromRow([size, , , , isExecutable, digest, chunks]: FileRow): FileLeaf {
   const leaf = { kind: "file", digest, size, executable: isExecutable === 1 } as const;
   return chunks === undefined ? leaf : { ...leaf, chunks };
 }
@@ -149,7 +151,7 @@ function rootFile(file: string): string {
 }
 
 /** Does not sync: after a power cut the files are read again. */
-async function replace(file: string, value: object): Promise<void> {
+async function replaceFile(file: string, value: object): Promise<void> {
   await mkdir(dirname(file), { recursive: true, mode: 0o700 });
   const temporary = `${file}.${process.pid}.tmp`;
   await writeFile(temporary, JSON.stringify(value), { mode: 0o600 });
@@ -165,27 +167,27 @@ async function readSaved(file: string): Promise<Readonly<Record<string, unknown>
   }
 }
 
-const nothing: Remembered = { rows: new Map(), writtenMs: 0, id: "" };
+const emptyScan: SavedScan = { rows: new Map(), writtenMs: 0, id: "" };
 
 function isRow(row: unknown): row is Row {
   return Array.isArray(row) && (row.length === 1 || isDigest(row[5]));
 }
 
-async function readRows(file: string): Promise<Remembered> {
+async function readRows(file: string): Promise<SavedScan> {
   const saved = await readSaved(file);
   const { id, writtenMs, files } = saved;
-  const isKnown = saved["version"] === version || saved["version"] === 3;
-  const isOurs = isKnown && typeof id === "string" && typeof writtenMs === "number";
-  if (!isOurs || typeof files !== "object" || files === null) return nothing;
+  const isKnownVersion = saved["version"] === version || saved["version"] === 3;
+  const isValid = isKnownVersion && typeof id === "string" && typeof writtenMs === "number";
+  if (!isValid || typeof files !== "object" || files === null) return emptyScan;
   const rows = new Map<string, Row>();
-  for (const named of Array.isArray(files) ? files : Object.entries(files)) {
-    if (typeof named?.[0] !== "string" || !isRow(named[1])) return nothing;
-    rows.set(named[0], named[1]);
+  for (const entry of Array.isArray(files) ? files : Object.entries(files)) {
+    if (typeof entry?.[0] !== "string" || !isRow(entry[1])) return emptyScan;
+    rows.set(entry[0], entry[1]);
   }
   return { rows, writtenMs, id };
 }
 
 async function readRoot(file: string, id: string): Promise<Digest | undefined> {
-  const { of, root } = await readSaved(file);
-  return id !== "" && of === id && isDigest(root) ? root : undefined;
+  const { of: scanId, root } = await readSaved(file);
+  return id !== "" && scanId === id && isDigest(root) ? root : undefined;
 }

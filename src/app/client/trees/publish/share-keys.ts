@@ -17,7 +17,7 @@ import { askFields, isNatural, ServerError } from "../../../shared/http/index.ts
 import { mostOf } from "../read/any-server.ts";
 import { EpochTrust } from "../trust/epoch-trust.ts";
 
-/** Time to wait for the announcements of all writers and of a quorum, and between two requests; milliseconds. */
+/** Milliseconds to wait for the announcements of all writers, for those of a quorum, and between two requests. */
 const [completeMs, quorumMs, pollMs] = [2000, 30_000, 250];
 
 type Purpose = Parameters<typeof recipientsIn>[1];
@@ -51,31 +51,33 @@ export async function shareRecipients(
   }
 }
 
-/** Returns the announcements that the order has; `undefined` in protocol version 1. */
+/** Returns the announcements that have been ordered; `undefined` in protocol version 1. */
 async function fetchRegistry(
   trust: Trust,
   servers: readonly string[],
 ): Promise<Parameters<typeof recipientsIn>[0] | undefined> {
   const { configuration, faults, genesis } = trust.network;
-  const responses = await mostOf(servers, (server, signal) => registryAt(server, trust, signal));
-  // One of so many servers is honest. The others cannot make the client use keys that execution would refuse.
-  const enough = Math.max(1, Math.min(faults.f + 1, responses.length));
-  const upgraded = responses.filter((one) => hasRule("shareKeys", one)).length;
+  const responses = await mostOf(servers, (server, signal) =>
+    fetchRegistryFrom(server, trust, signal),
+  );
+  // One of this many servers is honest. The others cannot make the client use keys that execution would reject.
+  const needed = Math.max(1, Math.min(faults.f + 1, responses.length));
+  const upgraded = responses.filter((response) => hasRule("shareKeys", response)).length;
   const isUpgraded =
-    hasRule("shareKeys", { protocol: genesis.protocol ?? 1 }) || upgraded >= enough;
-  return isUpgraded ? { configuration, shareKeys: agreedKeys(responses, enough) } : undefined;
+    hasRule("shareKeys", { protocol: genesis.protocol ?? 1 }) || upgraded >= needed;
+  return isUpgraded ? { configuration, shareKeys: agreedKeys(responses, needed) } : undefined;
 }
 
-interface Response {
+interface RegistryResponse {
   readonly protocol: number;
   readonly keys: readonly ShareKeys[];
 }
 
-async function registryAt(
+async function fetchRegistryFrom(
   server: string,
   { network, verifier }: Trust,
   signal: AbortSignal,
-): Promise<Response> {
+): Promise<RegistryResponse> {
   try {
     const { protocol, keys } = await askFields(`${server}/.smalti/v1/share-keys`, { signal });
     const listed: readonly unknown[] = Array.isArray(keys)
@@ -83,8 +85,8 @@ async function registryAt(
       : [];
     const verified = listed.flatMap((text) => {
       const wire = typeof text === "string" ? fromBase64(text) : undefined;
-      const read = wire && readShareKeys(wire, { group: network.group, verifier });
-      return read?.ok === true ? [read.value] : [];
+      const parsed = wire && readShareKeys(wire, { group: network.group, verifier });
+      return parsed?.ok === true ? [parsed.value] : [];
     });
     return { protocol: isNatural(protocol) ? protocol : 1, keys: verified };
   } catch (error) {
@@ -96,13 +98,13 @@ async function registryAt(
 
 /** The announcements that enough servers list. A faulty writer may sign several, but only one is ordered. */
 function agreedKeys(
-  responses: readonly Response[],
-  enough: number,
+  responses: readonly RegistryResponse[],
+  needed: number,
 ): ReadonlyMap<PublicKey, ShareKeys> {
-  const nameOf = ({ blockKey, dkg, embargo }: ShareKeys): string => blockKey + dkg + embargo;
-  const listed = responses.map(({ keys }) => new Set(keys.map(nameOf)));
-  const isAgreed = (one: ShareKeys): boolean =>
-    listed.filter((names) => names.has(nameOf(one))).length >= enough;
+  const fingerprint = ({ blockKey, dkg, embargo }: ShareKeys): string => blockKey + dkg + embargo;
+  const listed = responses.map(({ keys }) => new Set(keys.map(fingerprint)));
+  const isAgreed = (announcement: ShareKeys): boolean =>
+    listed.filter((names) => names.has(fingerprint(announcement))).length >= needed;
   const agreed = responses.flatMap(({ keys }) => keys).filter(isAgreed);
-  return new Map(agreed.map((one) => [one.blockKey, one]));
+  return new Map(agreed.map((announcement) => [announcement.blockKey, announcement]));
 }

@@ -16,11 +16,15 @@ import {
 import type { EarlyFetches } from "./early-fetches.ts";
 import { askSums, overlapOf, type ReadLocal } from "./overlap.ts";
 
-/** Progress of an upload, in bytes that the writer has received and bytes that it needs. */
+/** Progress of publishing an update. */
 export interface PublishProgress {
+  /** `upload`: content is being sent. `order`: the update waits for consensus. `done`: its receipt is verified. */
   readonly phase: "upload" | "order" | "done";
+  /** Bytes sent so far. */
   readonly doneBytes: number;
+  /** Bytes sent so far, plus those that the writer has reported as missing. */
   readonly totalBytes: number;
+  /** URL of the writer that receives the update. */
   readonly writer: string;
 }
 
@@ -39,20 +43,20 @@ interface Target {
 
 type Address = Pick<Target, "url" | "signal">;
 
-/** Uploads one signed update and its content to a writer. A second writer gets all that it lacks. */
+/** Uploads one signed update and its content to a writer. After a failover, the next writer gets whatever it lacks. */
 export class Upload {
   readonly #update: SignedUpdate;
   readonly #changes: Uint8Array;
-  /** Bound: one call: one per local file; constant. */
+  /** Content digest → local file. Bound: one entry per local file; never modified. */
   readonly #files: ReadonlyMap<Digest, string>;
-  /** Bound: one call: one per changed large file; constant. */
+  /** New content → its older version. Bound: one entry per changed large file; never modified. */
   readonly #bases: ReadonlyMap<Digest, Digest>;
   readonly #onProgress: (progress: PublishProgress) => void;
   /**
-   * Reusable buffers for batches: allocating one costs more than filling it. Bound: one call: two buffers of 8 MiB,
-   * because two requests run at once.
+   * Reusable buffers for batches: allocating one costs more than filling it. Bound: two buffers of 8 MiB, because two
+   * requests run at once.
    */
-  readonly #rooms: Buffer[] = [];
+  readonly #buffers: Buffer[] = [];
   doneBytes = 0;
 
   constructor(options: {
@@ -69,7 +73,7 @@ export class Upload {
     this.#onProgress = options.onProgress ?? (() => undefined);
   }
 
-  /** `early` hears of large files that the writer has while the upload goes on. */
+  /** Uploads and submits the update. `early` is notified of each large file that the writer has received. */
   async to(
     writer: string,
     {
@@ -97,7 +101,7 @@ export class Upload {
         signal,
       });
     }
-    // Earlier releases do not say their name.
+    // Hosts of earlier releases do not report their name.
     const onLarge: Target["onLarge"] = (digest) => {
       if (typeof name === "string") early?.received(name, digest);
     };
@@ -111,13 +115,13 @@ export class Upload {
     });
   }
 
-  /** Sends what the writer lacks, each content once. Gives up if the writer asks for anything else. */
+  /** Sends what the writer lacks, each blob once. Fails if the writer requests anything else. */
   async #sendMissing(target: Target): Promise<void> {
     const { url, writer, signal } = target;
     const unsent = new Set(this.#files.keys());
     for (;;) {
-      const answer = await askFields(`${url}/missing`, { signal });
-      const missing = rowsOf(answer["missing"], limits.bulkDigestsMax).flatMap(
+      const response = await askFields(`${url}/missing`, { signal });
+      const missing = rowsOf(response["missing"], limits.bulkDigestsMax).flatMap(
         ({ digest, size }) => (isDigest(digest) && isNatural(size) ? [{ digest, size }] : []),
       );
       if (missing.length === 0) return;
@@ -140,9 +144,9 @@ export class Upload {
       this.#onProgress({ phase: "upload", doneBytes: this.doneBytes, totalBytes, writer });
     };
     const small = missing.filter(({ size }) => size <= limits.packedBlobBytesMax);
-    await twoAtOnce(batches(small), async (batch) => {
-      const room = this.#rooms.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
-      const body = this.#bulk(batch, room);
+    await twoAtOnce(splitIntoBatches(small), async (batch) => {
+      const buffer = this.#buffers.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
+      const body = this.#encodeBulk(batch, buffer);
       const headers = { "content-type": "application/vnd.smalti.stream" };
       await askFields(`${url}/blobs`, {
         method: "POST",
@@ -152,7 +156,7 @@ export class Upload {
         signal,
       });
       // Only after a success: after a failure the buffer may still be in transit.
-      this.#rooms.push(room);
+      this.#buffers.push(buffer);
       report(batch.reduce((sum, { size }) => sum + size, 0));
     });
     const large = missing.filter(({ size }) => size > limits.packedBlobBytesMax);
@@ -168,18 +172,18 @@ export class Upload {
     return file;
   }
 
-  #bulk(batch: readonly { digest: Digest; size: number }[], room: Buffer): Uint8Array {
+  #encodeBulk(batch: readonly { digest: Digest; size: number }[], buffer: Buffer): Uint8Array {
     let end = 0;
     for (const { digest, size } of batch) {
       const start = end + bulkHeadBytes;
-      const length = readStart(this.#file(digest), room.subarray(start, start + size));
-      writeBulkHead(room.subarray(end, start), { digest, length });
+      const length = readStart(this.#file(digest), buffer.subarray(start, start + size));
+      writeBulkHead(buffer.subarray(end, start), { digest, length });
       end = start + length;
     }
-    return room.subarray(0, end);
+    return buffer.subarray(0, end);
   }
 
-  /** Uploads a large file. Resumes an interrupted upload, and sends only the difference to an older version. */
+  /** Uploads a large file. Resumes an interrupted upload, and sends only the delta against an older version. */
   async #sendLarge(
     { url, signal }: Address,
     blob: { digest: Digest; size: number },
@@ -191,11 +195,11 @@ export class Upload {
     if (
       offset === 0 &&
       base !== undefined &&
-      (await this.#sendChanged({ url, signal }, { ...blob, base }, report))
+      (await this.#sendDelta({ url, signal }, { ...blob, base }, report))
     )
       return;
     const start = isNatural(offset) && offset < size ? offset : 0;
-    await this.#sendPart(
+    await this.#sendRange(
       { url: `${url}/blobs/${digest}?offset=${start}`, signal },
       digest,
       { start, end: size },
@@ -203,8 +207,11 @@ export class Upload {
     );
   }
 
-  /** Sends the difference to an older version. Returns false if the versions share nothing or the result is wrong. */
-  async #sendChanged(
+  /**
+   * Sends the delta against an older version. Returns false if the versions share nothing or the writer rejects the
+   * result.
+   */
+  async #sendDelta(
     { url, signal }: Address,
     { digest, size, base }: { digest: Digest; size: number; base: Digest },
     report: (bytes: number) => void,
@@ -215,18 +222,18 @@ export class Upload {
     });
     if (sums === undefined) return false;
     const handle = await open(this.#file(digest));
-    let room = Buffer.alloc(0);
+    let buffer = Buffer.alloc(0);
     const read: ReadLocal = async (start, end) => {
-      if (room.length < end - start) room = Buffer.allocUnsafe(end - start);
-      const { bytesRead } = await handle.read(room, 0, end - start, start);
-      return room.subarray(0, bytesRead);
+      if (buffer.length < end - start) buffer = Buffer.allocUnsafe(end - start);
+      const { bytesRead } = await handle.read(buffer, 0, end - start, start);
+      return buffer.subarray(0, bytesRead);
     };
     const { prefix, suffix } = await overlapOf(sums, { size, read }).finally(() => handle.close());
     if (prefix + suffix === 0) return false;
     const part = { start: prefix, end: size - suffix };
     const query = `base=${base}&prefix=${prefix}&suffix=${suffix}`;
     try {
-      await this.#sendPart(
+      await this.#sendRange(
         { url: `${url}/blobs/${digest}?${query}`, signal },
         digest,
         part,
@@ -240,61 +247,66 @@ export class Upload {
   }
 
   // biome-ignore lint/complexity/useMaxParams: where to, and which bytes of which file
-  async #sendPart(
+  async #sendRange(
     { url, signal }: Address,
     digest: Digest,
     range: { readonly start: number; readonly end: number },
     report: (bytes: number) => void,
   ): Promise<void> {
-    const body = piecesOf(this.#file(digest), range, report);
+    const body = readRange(this.#file(digest), range, report);
     const headers = { "content-type": "application/vnd.smalti.stream" };
-    const { body: answer } = await ask(url, {
+    const { body: response } = await ask(url, {
       method: "PUT",
       body,
       headers,
       timeoutMs: settleMs,
       signal,
     });
-    drop(answer);
+    drop(response);
   }
 }
 
-/** Reads a range of a file, each piece into the memory of the one before. Reports the bytes that were taken. */
-async function* piecesOf(
+/** Reads a range of a file in pieces that reuse one buffer. Reports each piece once the consumer has taken it. */
+async function* readRange(
   path: string,
   { start, end }: { readonly start: number; readonly end: number },
   report: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
-  const room = Buffer.allocUnsafe(Math.min(end - start, 4 * limits.blobChunkBytes));
+  const buffer = Buffer.allocUnsafe(Math.min(end - start, 4 * limits.blobChunkBytes));
   const file = await open(path);
   try {
-    for (let at = start; at < end; ) {
-      const { bytesRead } = await file.read(room, 0, Math.min(room.length, end - at), at);
+    for (let offset = start; offset < end; ) {
+      const { bytesRead } = await file.read(
+        buffer,
+        0,
+        Math.min(buffer.length, end - offset),
+        offset,
+      );
       if (bytesRead === 0) return;
-      yield room.subarray(0, bytesRead);
+      yield buffer.subarray(0, bytesRead);
       report(bytesRead);
-      at += bytesRead;
+      offset += bytesRead;
     }
   } finally {
     await file.close();
   }
 }
 
-/** Fills `room` from the start of a file. Returns the number of bytes read, which is less if the file is shorter. */
-function readStart(path: string, room: Uint8Array): number {
+/** Fills `buffer` from the start of a file. Returns the number of bytes read, which is less if the file is shorter. */
+function readStart(path: string, buffer: Uint8Array): number {
   const file = openSync(path, "r");
   try {
     for (let length = 0; ; ) {
-      const read = readSync(file, room, length, room.length - length, length);
+      const read = readSync(file, buffer, length, buffer.length - length, length);
       length += read;
-      if (read === 0 || length === room.length) return length;
+      if (read === 0 || length === buffer.length) return length;
     }
   } finally {
     closeSync(file);
   }
 }
 
-function* batches(
+function* splitIntoBatches(
   blobs: readonly { digest: Digest; size: number }[],
 ): Generator<{ digest: Digest; size: number }[]> {
   let batch: { digest: Digest; size: number }[] = [];

@@ -13,45 +13,47 @@ export interface Walked {
   readonly unreadable: string[];
 }
 
-/** A scan uses synchronous calls, which cost less than the thread pool. It yields after so many milliseconds. */
+/**
+ * A scan uses synchronous calls, which cost less than the thread pool. It yields to the event loop at this interval.
+ */
 export const stretchMs = 100;
 
-/** Walks a directory without following links. Throws system errors as converted by {@link localFault}. */
+/** Walks a directory without following links. Throws system errors as converted by {@link toLocalTreeError}. */
 export async function walkLocal(root: string): Promise<Walked> {
-  const walked: Walked = { paths: [], emptyDirectories: [], unreadable: [] };
-  const left = [""];
-  let pauseAtMs = 0;
-  for (let prefix = left.pop(); prefix !== undefined; prefix = left.pop()) {
-    if (performance.now() >= pauseAtMs) {
+  const listing: Walked = { paths: [], emptyDirectories: [], unreadable: [] };
+  const pending = [""];
+  let yieldAtMs = 0;
+  for (let prefix = pending.pop(); prefix !== undefined; prefix = pending.pop()) {
+    if (performance.now() >= yieldAtMs) {
       await setImmediate();
-      pauseAtMs = performance.now() + stretchMs;
+      yieldAtMs = performance.now() + stretchMs;
     }
-    const entries = entriesOf(join(root, prefix));
-    if (entries.length === 0 && prefix !== "") walked.emptyDirectories.push(prefix.slice(0, -1));
-    for (const entry of entries) left.push(...directoriesIn(walked, prefix, entry));
+    const entries = readEntries(join(root, prefix));
+    if (entries.length === 0 && prefix !== "") listing.emptyDirectories.push(prefix.slice(0, -1));
+    for (const entry of entries) pending.push(...recordEntry(listing, prefix, entry));
   }
-  return walked;
+  return listing;
 }
 
 type Entry = Dirent<string | Buffer>;
 
 /** Records an entry. Returns its path if it is a directory, for a later visit. */
-function directoriesIn(walked: Walked, prefix: string, entry: Entry): readonly string[] {
+function recordEntry(listing: Walked, prefix: string, entry: Entry): readonly string[] {
   const { name } = entry;
   const path = `${prefix}${name.toString()}`;
-  if (typeof name !== "string" && !isUtf8(name)) walked.unreadable.push(path);
+  if (typeof name !== "string" && !isUtf8(name)) listing.unreadable.push(path);
   else if (entry.isDirectory()) return [`${path}/`];
-  else walked.paths.push(path);
+  else listing.paths.push(path);
   return [];
 }
 
 /** Reads names as bytes only if some may not be UTF-8. Once decoded, such a name would not match its file. */
-function entriesOf(directory: string): readonly Entry[] {
+function readEntries(directory: string): readonly Entry[] {
   try {
     const entries = readdirSync(directory, { withFileTypes: true });
     if (!entries.some(({ name }) => name.includes("\uFFFD"))) return entries;
   } catch {
-    // If the file system gives no types of entries, Node calls lstat with the decoded name, which fails.
+    // If the file system reports no entry types, Node calls lstat with the decoded name, which fails.
   }
   try {
     return readdirSync(directory, { withFileTypes: true, encoding: "buffer" });

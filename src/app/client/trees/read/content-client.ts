@@ -7,15 +7,15 @@ import { isBlob } from "./is-blob.ts";
 import { type BlobSink, fill } from "./large-blob.ts";
 import { type Lie, type PoolOptions, ServerPool, smallHedgeMs, wrong } from "./server-pool.ts";
 
-const doubtsKept = 64;
+const suspectFilesMax = 64;
 const done: Result<undefined> = { ok: true, value: undefined };
 
 /** Whether the bytes match the first digests of a chunk list. */
-function areChunks(bytes: Uint8Array, list: Uint8Array): boolean {
+function matchesChunkList(bytes: Uint8Array, list: Uint8Array): boolean {
   const sums = new ChunkSums();
   sums.update(bytes);
-  const made = sums.list();
-  return equalBytes(made, list.subarray(0, made.length));
+  const actual = sums.list();
+  return equalBytes(actual, list.subarray(0, actual.length));
 }
 
 /** A large file whose leaf commits to a list of chunk digests. */
@@ -23,32 +23,37 @@ export type ChunkedFile = Extract<Leaf, { kind: "file" }> & { readonly chunks: D
 
 /** Fetches content by digest from untrusted servers, and verifies it before it returns it. */
 export class ContentClient {
+  /** The servers, ranked by their behaviour. */
   protected readonly pool: ServerPool;
   /**
-   * File → servers whose bytes do not match its chunk list. Bound: `doubtsKept` (64) files, each with at most the
-   * configured servers; the oldest is dropped, and a judgement removes its file.
+   * File → servers whose bytes do not match its chunk list. An entry has at most the configured servers, and
+   * `judgeChunks` removes it.
    */
-  readonly #doubted = new Map<Digest, Set<string>>();
+  readonly #suspects = new Map<Digest, Set<string>>();
 
   constructor(options: PoolOptions) {
     this.pool = new ServerPool(options);
   }
 
+  /** The servers' base URLs, in the configured order. */
   get servers(): readonly string[] {
     return this.pool.servers;
   }
 
-  /** The newest lies that servers told this client. */
+  /** The most recent responses that failed verification; at most 256. */
   get lies(): readonly Lie[] {
     return this.pool.lies;
   }
 
-  /** The servers in the order in which they are asked. `isAvoided` marks those that lied or failed. */
+  /**
+   * The servers in the order in which they are tried. `isAvoided` marks those that sent invalid data or failed
+   * recently.
+   */
   get standings(): readonly { readonly url: string; readonly isAvoided: boolean }[] {
     return this.pool.order.map((url) => ({ url, isAvoided: this.pool.isAvoided(url) }));
   }
 
-  /** Ranks these servers last, because they lied to an earlier client. */
+  /** Ranks these servers last, for example because they sent invalid data to an earlier client. */
   distrust(servers: Iterable<string>): void {
     this.pool.distrust(servers);
   }
@@ -74,7 +79,10 @@ export class ContentClient {
     );
   }
 
-  /** Fetches consecutive chunks of a file and verifies each. */
+  /**
+   * Fetches `count` consecutive chunks of a file, starting at chunk `first`, and verifies each against `list` from
+   * {@link chunkList}.
+   */
   chunks(
     file: ChunkedFile,
     list: Uint8Array,
@@ -91,32 +99,37 @@ export class ContentClient {
       const bytes = await askBytes(url, end - start, { headers, timeoutMs, deadlineMs, pace });
       if (bytes.length < end - start)
         throw new ServerError(url, 200, "CUT_SHORT", `only ${bytes.length} bytes came`);
-      if (areChunks(bytes, list.subarray(32 * first))) return { ok: true, value: bytes };
-      this.#doubt(file.digest, server);
+      if (matchesChunkList(bytes, list.subarray(32 * first))) return { ok: true, value: bytes };
+      this.#addSuspect(file.digest, server);
       throw new ServerError(url, 206, "OTHER_CHUNKS", "the bytes are not those in the list");
     });
   }
 
   /**
-   * Notes that a server's bytes differ from the chunk list. The list is the publisher's word, and publisher and server
-   * may collude. Hence the server counts as a liar only once the list proves to match the whole file.
+   * Records that a server's bytes differ from the chunk list. The publisher chose the list, and may collude with a
+   * server. So the server counts as dishonest only once the list proves to match the whole file.
    */
-  #doubt(digest: Digest, server: string): void {
-    const doubted = this.#doubted.get(digest) ?? new Set();
-    this.#doubted.set(digest, doubted.add(server));
-    for (const oldest of this.#doubted.keys())
-      if (this.#doubted.size > doubtsKept) this.#doubted.delete(oldest);
+  #addSuspect(digest: Digest, server: string): void {
+    const suspects = this.#suspects.get(digest) ?? new Set();
+    this.#suspects.set(digest, suspects.add(server));
+    for (const oldest of this.#suspects.keys())
+      if (this.#suspects.size > suspectFilesMax) this.#suspects.delete(oldest);
   }
 
-  /** Judges the doubted servers after the whole file was assembled. If it is right, so is its list: they lied. */
+  /**
+   * Call this after assembling a file from {@link chunks}, with whether it matched its digest. If so, its chunk list is
+   * correct too, and the servers whose bytes differed from the list are recorded as dishonest.
+   */
   judgeChunks(digest: Digest, isRight: boolean): void {
     const detail = `a part of blob ${digest.slice(0, 16)}… has the wrong content`;
-    const doubted = this.#doubted.get(digest) ?? [];
-    this.#doubted.delete(digest);
-    if (isRight) for (const server of doubted) this.pool.lie(server, "WRONG_BYTES", detail);
+    const suspects = this.#suspects.get(digest) ?? [];
+    this.#suspects.delete(digest);
+    if (isRight) for (const server of suspects) this.pool.lie(server, "WRONG_BYTES", detail);
   }
 
-  /** Fetches a blob of at most one chunk by its public path, and verifies it. */
+  /**
+   * Fetches a blob of at most one chunk (`blobChunkBytes`) from the URL path `url`, and verifies it against `digest`.
+   */
   small(digest: Digest, url: string): Promise<Uint8Array> {
     const get = async (server: string): Promise<Result<Uint8Array>> => {
       const bytes = await askBytes(`${server}${url}`, limits.blobChunkBytes, {
@@ -131,8 +144,9 @@ export class ContentClient {
   }
 
   /**
-   * Streams a large blob into `sink`, starting after what the sink already has. Resolves once the digest of the whole
-   * blob is verified. Resets the sink if the content is wrong.
+   * Streams a large blob into `sink`, resuming after the bytes that the sink already has. Resolves once the digest of
+   * the whole blob is verified; until then, the bytes in the sink are unverified. Resets the sink if the content is
+   * wrong.
    */
   async large(
     blob: { readonly digest: Digest; readonly size: number },
@@ -150,7 +164,7 @@ export class ContentClient {
     });
   }
 
-  /** Fetches the rest of a blob from one server. Returns what is wrong with the whole, or `undefined`. */
+  /** Fetches the rest of a blob from one server. Returns what is wrong with the complete blob, or `undefined`. */
   async #fetchRest(
     server: string,
     blob: { readonly digest: Digest; readonly size: number },

@@ -29,7 +29,9 @@ export class ExportError extends Error {
 
 /** Result of an export. */
 export interface ExportResult {
+  /** Number of files and links in the directory that belong to the export, including unchanged ones. */
   readonly files: number;
+  /** Bytes of content written, without unchanged files. */
   readonly bytes: number;
   /** Files that already had the right content. */
   readonly unchanged: number;
@@ -37,18 +39,18 @@ export interface ExportResult {
 
 /** What an export reports while it runs. */
 interface ExportProgress {
-  /** Takes the number of files that are in place, and of all files. */
+  /** Called with the number of finished files and links, and their total. */
   readonly onProgress?: (done: number, total: number) => void;
-  /** Takes the bytes of the files that are in place, with those of a large file that is arriving. */
+  /** Called with the bytes of all finished files, plus those received so far of the current large file. */
   readonly onBytes?: (done: number) => void;
 }
 
 type File = Extract<Leaf, { kind: "file" }>;
 
 /**
- * Writes leaves below `directory`. Each file gets its name only after its content is verified, and no symbolic link
- * leads out of the directory. Refuses names that would overwrite one another on a file system that ignores case or
- * Unicode form.
+ * Downloads `leaves` into `directory`, and skips files that are already up to date. Each file gets its name only after
+ * its content is verified, and no write follows a symbolic link. Refuses names that would overwrite one another on a
+ * file system that ignores case or Unicode form. Throws {@link ExportError}, {@link NoHonestServerError}.
  */
 export async function exportTree(
   client: MirrorClient,
@@ -58,7 +60,7 @@ export async function exportTree(
   await mkdir(to.directory, { recursive: true });
   const target = new Target(to.directory, partDirectory(leaves.keys()));
   try {
-    if (!(await target.tellsApart())) refuseCollisions(leaves.keys());
+    if (!(await target.distinguishesNames())) refuseCollisions(leaves.keys());
     return await fillTarget({ client, leaves, target, progress: to });
   } finally {
     await target.close();
@@ -72,9 +74,9 @@ export function isUnfinished(path: string): boolean {
 
 /** Name of the directory for unfinished files, chosen so that no path of the tree begins with it. */
 function partDirectory(paths: Iterable<string>): string {
-  const tops = new Set([...paths].map((path) => path.split("/")[0]));
+  const topNames = new Set([...paths].map((path) => path.split("/")[0]));
   let name = ".smalti-part";
-  while (tops.has(name)) name += "_";
+  while (topNames.has(name)) name += "_";
   return name;
 }
 
@@ -97,13 +99,13 @@ async function fillTarget({
     progress.onProgress?.(result.files, leaves.size);
     progress.onBytes?.(unchangedBytes + result.bytes);
   };
-  const wanted = await prepareLeaves(target, leaves, (unchanged) => {
+  const missing = await prepareLeaves(target, leaves, (unchanged) => {
     result.unchanged += Number(unchanged !== undefined);
     unchangedBytes += unchanged?.size ?? 0;
     count(0);
   });
   const byDigest = new Map<Digest, { readonly path: string; readonly file: File }[]>();
-  for (const item of wanted) {
+  for (const item of missing) {
     const { digest, size } = item.file;
     if (size <= limits.packedBlobBytesMax)
       byDigest.set(digest, [...(byDigest.get(digest) ?? []), item]);
@@ -114,10 +116,12 @@ async function fillTarget({
       count(file.size);
     }
   }
-  for (const { path, file } of wanted) {
+  for (const { path, file } of missing) {
     if (file.size <= limits.packedBlobBytesMax) continue;
     const before = unchangedBytes + result.bytes;
-    await target.writeLarge({ client, path, file }, (at) => progress.onBytes?.(before + at));
+    await target.writeLarge({ client, path, file }, (offset) =>
+      progress.onBytes?.(before + offset),
+    );
     count(file.size);
   }
   return result;
@@ -129,16 +133,16 @@ async function prepareLeaves(
   leaves: ReadonlyMap<string, Leaf>,
   onDone: (unchanged: File | undefined) => void,
 ): Promise<{ readonly path: string; readonly file: File }[]> {
-  const wanted: { path: string; file: File }[] = [];
+  const missing: { path: string; file: File }[] = [];
   for (const [path, leaf] of leaves) {
     await target.prepare(path);
     if (leaf.kind === "link") {
       await target.link(path, leaf.target);
       onDone(undefined);
     } else if (await target.has(path, leaf)) onDone(leaf);
-    else wanted.push({ path, file: leaf });
+    else missing.push({ path, file: leaf });
   }
-  return wanted;
+  return missing;
 }
 
 function refuseCollisions(paths: Iterable<string>): void {
@@ -154,39 +158,39 @@ function refuseCollisions(paths: Iterable<string>): void {
 /** The target directory. Writes never follow a symbolic link below it. */
 class Target {
   readonly #root: string;
-  readonly #parts: string;
-  /** Bound: one call: the directories of the exported tree. */
-  readonly #made = new Set<string>();
+  readonly #partDirectory: string;
+  /** Directories known to exist. Bound: the directories of the exported tree; lives for one export. */
+  readonly #directories = new Set<string>();
 
-  constructor(root: string, parts: string) {
+  constructor(root: string, partName: string) {
     this.#root = root;
-    this.#parts = join(root, parts);
+    this.#partDirectory = join(root, partName);
   }
 
   /** Path in the private directory for unfinished files. Refuses anything else that has its name. */
   async #partPath(name: string): Promise<string> {
-    const stat = await lstat(this.#parts).catch(() => undefined);
-    if (stat === undefined) await mkdir(this.#parts, { mode: 0o700 });
+    const stat = await lstat(this.#partDirectory).catch(() => undefined);
+    if (stat === undefined) await mkdir(this.#partDirectory, { mode: 0o700 });
     else if (
       !stat.isDirectory() ||
       (process.getuid !== undefined && stat.uid !== process.getuid())
     ) {
-      throw new ExportError("UNSAFE_TARGET", `${this.#parts} is in the way: remove it`);
+      throw new ExportError("UNSAFE_TARGET", `${this.#partDirectory} is in the way: remove it`);
     }
-    return join(this.#parts, name);
+    return join(this.#partDirectory, name);
   }
 
   /** Whether the file system distinguishes names that differ only in case, Unicode form or invisible characters. */
-  async tellsApart(): Promise<boolean> {
+  async distinguishesNames(): Promise<boolean> {
     const name = `probe-${process.pid}-\u00e9`;
     const probe = await this.#partPath(name);
     const others = [name.toUpperCase(), name.normalize("NFD"), name.replace("b", "b\u200b")].map(
-      (other) => join(this.#parts, other),
+      (other) => join(this.#partDirectory, other),
     );
     await writeFile(probe, "");
     try {
-      const found = await Promise.all(others.map((one) => lstat(one).catch(() => undefined)));
-      return found.every((one) => one === undefined);
+      const stats = await Promise.all(others.map((path) => lstat(path).catch(() => undefined)));
+      return stats.every((stat) => stat === undefined);
     } finally {
       await rm(probe, { force: true });
     }
@@ -194,17 +198,17 @@ class Target {
 
   /** Removes the small files that killed processes left, and the directory itself if it is then empty. */
   async close(): Promise<void> {
-    for (const name of await readdir(this.#parts).catch(() => [])) {
+    for (const name of await readdir(this.#partDirectory).catch(() => [])) {
       const pid = Number(/^small-(\d+)$/.exec(name)?.[1]);
-      if (pid > 0 && !isAlive(pid)) await rm(join(this.#parts, name), { force: true });
+      if (pid > 0 && !isAlive(pid)) await rm(join(this.#partDirectory, name), { force: true });
     }
-    await rmdir(this.#parts).catch(() => undefined);
+    await rmdir(this.#partDirectory).catch(() => undefined);
   }
 
-  /** Creates the parent directories of a path. Refuses a link or a file in their place. */
+  /** Creates the parent directories of a path. Refuses a link or a file where a directory belongs. */
   async prepare(path: string): Promise<void> {
     const parent = dirname(path);
-    if (parent === "." || this.#made.has(parent)) return;
+    if (parent === "." || this.#directories.has(parent)) return;
     await this.prepare(parent);
     const directory = join(this.#root, parent);
     const stat = await lstat(directory).catch(() => undefined);
@@ -215,36 +219,36 @@ class Target {
         `${directory} is in the way: it is not a directory (links are not followed); remove it`,
       );
     }
-    this.#made.add(parent);
+    this.#directories.add(parent);
   }
 
   async has(path: string, file: File): Promise<boolean> {
-    const full = join(this.#root, path);
-    const stat = await lstat(full).catch(() => undefined);
+    const fullPath = join(this.#root, path);
+    const stat = await lstat(fullPath).catch(() => undefined);
     if (
       !stat?.isFile() ||
       stat.size !== file.size ||
       ((stat.mode & 0o111) !== 0) !== file.executable
     )
       return false;
-    return (await hashOf(full)).digest("hex") === file.digest;
+    return (await hashFile(fullPath)).digest("hex") === file.digest;
   }
 
   async link(path: string, target: string): Promise<void> {
-    const full = join(this.#root, path);
-    await this.#clear(full);
-    await symlink(target, full);
+    const fullPath = join(this.#root, path);
+    await this.#clear(fullPath);
+    await symlink(target, fullPath);
   }
 
   /** Removes a file or link at this name. Refuses a directory. */
-  async #clear(full: string): Promise<void> {
-    const stat = await lstat(full).catch(() => undefined);
+  async #clear(fullPath: string): Promise<void> {
+    const stat = await lstat(fullPath).catch(() => undefined);
     if (stat?.isDirectory())
       throw new ExportError(
         "UNSAFE_TARGET",
-        `${full} is a directory where a file belongs; remove it`,
+        `${fullPath} is a directory where a file belongs; remove it`,
       );
-    if (stat !== undefined) await rm(full);
+    if (stat !== undefined) await rm(fullPath);
   }
 
   async write(path: string, bytes: Uint8Array, executable: boolean): Promise<void> {
@@ -263,17 +267,17 @@ class Target {
   /** Downloads a large file, and resumes an interrupted download. */
   async writeLarge(
     { client, path, file }: { client: MirrorClient; path: string; file: File },
-    onBytes: (at: number) => void,
+    onBytes: (offset: number) => void,
   ): Promise<void> {
     const temporary = await this.#partPath(file.digest);
-    const found = await lstat(temporary).catch(() => undefined);
+    const stats = await lstat(temporary).catch(() => undefined);
     // Resume only into a regular file with a single name: a hard link may be another user's file.
-    if (found !== undefined && (!found.isFile() || found.nlink !== 1))
+    if (stats !== undefined && (!stats.isFile() || stats.nlink !== 1))
       await rm(temporary, { force: true });
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
     const handle = await open(temporary, flags, 0o600);
     try {
-      await client.large(file, sinkTo(handle, temporary, onBytes));
+      await client.large(file, fileSink(handle, temporary, onBytes));
       await handle.chmod(file.executable ? 0o755 : 0o644);
       await handle.sync();
     } finally {
@@ -283,9 +287,9 @@ class Target {
   }
 
   async #finish(path: string, temporary: string): Promise<void> {
-    const full = join(this.#root, path);
-    await this.#clear(full);
-    await rename(temporary, full);
+    const fullPath = join(this.#root, path);
+    await this.#clear(fullPath);
+    await rename(temporary, fullPath);
   }
 }
 
@@ -297,28 +301,28 @@ function isAlive(pid: number): boolean {
   }
 }
 
-function sinkTo(
+function fileSink(
   handle: FileHandle,
   path: string,
-  onBytes: (at: number) => void,
+  onBytes: (offset: number) => void,
 ): Parameters<MirrorClient["large"]>[1] {
-  let at = 0;
+  let offset = 0;
   return {
     offset: async () => {
-      at = (await handle.stat()).size;
-      return at;
+      offset = (await handle.stat()).size;
+      return offset;
     },
-    hash: () => hashOf(path),
+    hash: () => hashFile(path),
     write: async (piece) => {
-      await handle.write(piece, 0, piece.length, at);
-      at += piece.length;
-      onBytes(at);
+      await handle.write(piece, 0, piece.length, offset);
+      offset += piece.length;
+      onBytes(offset);
     },
     reset: () => handle.truncate(0),
   };
 }
 
-async function hashOf(path: string): Promise<Hash> {
+async function hashFile(path: string): Promise<Hash> {
   const hash = createHash("sha256");
   for await (const piece of createReadStream(path, { highWaterMark: limits.blobChunkBytes }))
     hash.update(piece as Buffer);

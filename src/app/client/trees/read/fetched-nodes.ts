@@ -9,18 +9,18 @@ import { fetchBulk } from "./fetch-bulk.ts";
 import type { ServerPool } from "./server-pool.ts";
 
 /** Parsed directory nodes to keep in memory; each takes a few kilobytes. */
-const readMax = 4096;
+const parsedNodesMax = 4096;
 
 /** Directory nodes fetched from untrusted servers. Each node is checked against its digest. */
 export class FetchedNodes {
   readonly #pool: ServerPool;
   /**
-   * Bound: nodes fetched by one client; `smalti light` calls `trim` (50 000) before each request, and a program that
-   * keeps a client must call it too.
+   * Bound: the nodes that one client has fetched. `smalti light` calls `trim` (50 000) before each request, and any
+   * program with a long-lived client must call it too.
    */
   readonly #nodes = new Map<Digest, Uint8Array>();
-  /** Some of the nodes, parsed. Bound: `readMax` (4096) nodes; cleared when full. */
-  readonly #read = new Map<Digest, DirectoryNode>();
+  /** Cache of parsed nodes. */
+  readonly #parsed = new Map<Digest, DirectoryNode>();
 
   constructor(pool: ServerPool) {
     this.#pool = pool;
@@ -45,13 +45,13 @@ export class FetchedNodes {
 
   /** Returns a parsed node. Recently parsed ones stay in memory: most lookups pass the nodes near the root. */
   #node(root: Digest): DirectoryNode | undefined {
-    const known = this.#read.get(root);
-    if (known !== undefined) return known;
+    const cached = this.#parsed.get(root);
+    if (cached !== undefined) return cached;
     const bytes = this.#nodes.get(root);
     const node = bytes === undefined ? undefined : readNode(bytes);
     if (node?.ok !== true) return undefined;
-    if (this.#read.size >= readMax) this.#read.clear();
-    this.#read.set(root, node.value);
+    if (this.#parsed.size >= parsedNodesMax) this.#parsed.clear();
+    this.#parsed.set(root, node.value);
     return node.value;
   }
 
@@ -68,22 +68,22 @@ export class FetchedNodes {
   }
 
   /**
-   * Fetches the nodes of a directory level by level, in batches. `deep` includes subdirectories, except those that
-   * `isWhole` reports as complete.
+   * Fetches the nodes of a directory level by level, in batches. `deep` includes subdirectories, except those for which
+   * `isComplete` returns true.
    */
   async load(
     root: Digest | undefined,
     deep: boolean,
-    isWhole: (digest: Digest) => boolean = () => false,
+    isComplete: (digest: Digest) => boolean = () => false,
   ): Promise<void> {
-    let level = new Set<Digest>(root === undefined || isWhole(root) ? [] : [root]);
+    let level = new Set<Digest>(root === undefined || isComplete(root) ? [] : [root]);
     while (level.size > 0) {
       await this.#fetchMissing(level);
       // Equal directories share a digest: fetch and descend once.
       const next = new Set<Digest>();
       for (const digest of level)
         for (const child of childrenOf(this.#node(digest), deep))
-          if (!isWhole(child)) next.add(child);
+          if (!isComplete(child)) next.add(child);
       level = next;
     }
   }
@@ -94,9 +94,9 @@ export class FetchedNodes {
     nodesMax = Number.POSITIVE_INFINITY,
   ): Promise<number> {
     const missing = [...new Set(nodes)].filter((digest) => !this.#nodes.has(digest));
-    const wanted = missing.slice(0, nodesMax);
-    await this.#fetch(wanted);
-    return wanted.length;
+    const batch = missing.slice(0, nodesMax);
+    await this.#fetch(batch);
+    return batch.length;
   }
 
   async #fetch(digests: Iterable<Digest>): Promise<void> {
@@ -107,8 +107,8 @@ export class FetchedNodes {
   /** Fetches the directories below `root` level by level, at most `nodesMax` nodes. */
   async prefetch(root: Digest, nodesMax: number): Promise<void> {
     let level = new Set([root]);
-    for (let left = nodesMax; level.size > 0 && left > 0; ) {
-      left -= await this.#fetchMissing(level, left);
+    for (let remaining = nodesMax; level.size > 0 && remaining > 0; ) {
+      remaining -= await this.#fetchMissing(level, remaining);
       level = new Set([...level].flatMap((digest) => childrenOf(this.#node(digest), true)));
     }
   }

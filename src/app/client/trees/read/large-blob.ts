@@ -2,36 +2,43 @@ import type { Hash } from "node:crypto";
 import type { Digest } from "../../../../core/base/index.ts";
 import { ask, type Pace, ServerError, steadily } from "../../../shared/http/index.ts";
 
-/** Destination of a large blob. `hash` returns the hash state over the bytes already written. */
+/** Destination of a large blob. */
 export interface BlobSink {
+  /** Returns the number of bytes already written. */
   offset(): Promise<number>;
+  /** Returns a SHA-256 state over those bytes. */
   hash(): Promise<Hash>;
+  /** Appends bytes. */
   write(piece: Uint8Array): Promise<void>;
+  /** Discards all bytes. */
   reset(): Promise<void>;
 }
 
-/** Fetches the rest of a blob. Returns how the server broke the protocol, and throws if it merely failed. */
+/**
+ * Fetches the rest of a blob into `sink`. Returns how the server violated the protocol, if it did. Throws if it merely
+ * failed.
+ */
 export async function fill(
   server: string,
   blob: { readonly digest: Digest; readonly size: number },
   { sink, hash, pace }: { readonly sink: BlobSink; readonly hash: Hash; readonly pace: Pace },
 ): Promise<string | undefined> {
-  let at = await sink.offset();
-  if (at >= blob.size) return undefined;
-  const headers: Record<string, string> = at > 0 ? { range: `bytes=${at}-` } : {};
+  let offset = await sink.offset();
+  if (offset >= blob.size) return undefined;
+  const headers: Record<string, string> = offset > 0 ? { range: `bytes=${offset}-` } : {};
   const url = `${server}/.smalti/blob/sha256/${blob.digest}`;
   const { body, statusCode } = await ask(url, { headers });
-  if (at > 0 && statusCode !== 206) {
+  if (offset > 0 && statusCode !== 206) {
     body.destroy();
     return "ignored the Range header";
   }
   for await (const piece of steadily(body, pace)) {
-    at += piece.length;
-    if (at > blob.size) return "sent more bytes than the file has";
+    offset += piece.length;
+    if (offset > blob.size) return "sent more bytes than the file has";
     hash.update(piece);
     await sink.write(piece);
   }
-  if (at < blob.size)
-    throw new ServerError(server, 200, "CUT_SHORT", `only ${at} of ${blob.size} bytes came`);
+  if (offset < blob.size)
+    throw new ServerError(server, 200, "CUT_SHORT", `only ${offset} of ${blob.size} bytes came`);
   return undefined;
 }

@@ -57,34 +57,37 @@ export class AbsentError extends Error {
 }
 
 /**
- * Milliseconds to wait for further heads after the first one (`first`) and after those of a quorum (`enough`): a
+ * Milliseconds to wait for further heads after the first one (`first`) and after those of a quorum (`quorum`): a
  * multiple of the time that the first head took, within bounds.
  */
 const grace = {
-  first: { least: 300, most: 1500, times: 4 },
-  enough: { least: 50, most: 500, times: 2 },
+  first: { minMs: 300, maxMs: 1500, factor: 4 },
+  quorum: { minMs: 50, maxMs: 500, factor: 2 },
 };
 
-function graceFor(firstMs: number, { least, most, times }: (typeof grace)["first"]): number {
-  return Math.min(most, Math.max(least, times * firstMs));
+function graceFor(firstMs: number, { minMs, maxMs, factor }: (typeof grace)["first"]): number {
+  return Math.min(maxMs, Math.max(minMs, factor * firstMs));
 }
 
 const dayS = 86_400;
 
-interface SmallAsk {
+interface SmallRequestOptions {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
 
 type Clock = Pick<WritersClock, "nowMs">;
 
-/** A head, verified and as the server sent it. */
-interface Shown {
+/** A verified head, and its JSON as the server sent it. */
+interface ReceivedHead {
   readonly verified: VerifiedHead;
   readonly json: unknown;
 }
 
-/** Reads trees from untrusted servers. Everything it returns was verified against the genesis. */
+/**
+ * Reads trees from untrusted servers. Everything that it returns has been verified against the genesis. A server that
+ * fails or sends invalid data is replaced by the next; methods throw {@link NoHonestServerError} if none is left.
+ */
 export class MirrorClient extends ContentClient {
   readonly #trust: EpochTrust;
   readonly #marks: MarkStore | undefined;
@@ -94,10 +97,11 @@ export class MirrorClient extends ContentClient {
   #seenS = 0;
   readonly #nodes: FetchedNodes;
   /** Resolves once the heads so far are compared and stored. */
-  #admitted: Promise<void> = Promise.resolve();
+  #markUpdates: Promise<void> = Promise.resolve();
 
   constructor(
     options: PoolOptions & {
+      /** The network to verify against, from its genesis. */
       readonly trust: Trust;
       /**
        * Where the client remembers the newest head that it has seen, to detect a rollback to an older certified state.
@@ -106,7 +110,7 @@ export class MirrorClient extends ContentClient {
       readonly marks?: MarkStore | "none";
       /** Maximum age in seconds of the lease of the newest head. Default: one day. `Infinity` accepts any age. */
       readonly maxAgeS?: number;
-      /** Tells the time, for `maxAgeS`. Default: the clock of this machine. See `WritersClock`. */
+      /** The time source for `maxAgeS`. Default: the clock of this machine. */
       readonly clock?: Clock | undefined;
     },
   ) {
@@ -120,22 +124,29 @@ export class MirrorClient extends ContentClient {
     this.#clock = options.clock;
   }
 
-  /** Asks a question with a small answer. A server that hangs does not delay the result. */
-  #small<T>(
-    what: string,
-    attempt: (server: string, options: SmallAsk) => Promise<Result<T>>,
+  /** Sends a hedged request for a small response, so that a hanging server does not delay the result. */
+  #requestSmall<T>(
+    description: string,
+    attempt: (server: string, options: SmallRequestOptions) => Promise<Result<T>>,
   ): Promise<T> {
     const { timeoutMs } = this.pool;
-    return this.pool.first(what, (server, signal) => attempt(server, { timeoutMs, signal }), {
-      hedgeMs: smallHedgeMs,
-    });
+    return this.pool.first(
+      description,
+      (server, signal) => attempt(server, { timeoutMs, signal }),
+      {
+        hedgeMs: smallHedgeMs,
+      },
+    );
   }
 
-  /** Returns the newest state of the first server that answers, or the state at `height`. */
+  /**
+   * Returns the state at `height` or, by default, the newest state of the first server that responds. That state may be
+   * old; {@link newestHead} checks its freshness.
+   */
   head(height?: number): Promise<VerifiedHead> {
     const query = height === undefined ? "" : `?height=${height}`;
-    const what = height === undefined ? "the newest state" : `the state at height ${height}`;
-    return this.#small(what, async (server, options) => {
+    const description = height === undefined ? "the newest state" : `the state at height ${height}`;
+    return this.#requestSmall(description, async (server, options) => {
       const json = await askFields(`${server}/.smalti/head${query}`, options);
       return verifyAcrossEpochs(this.#trust, server, () => verifyHead(this.#trust, json, height));
     });
@@ -143,29 +154,30 @@ export class MirrorClient extends ContentClient {
 
   /**
    * Returns the newest state that any server proves, so one stale server cannot hold a client back. It is never older
-   * than a state seen before, nor than `maxAgeS`. Throws StaleError, ForkError, {@link NoHonestServerError}.
+   * than a state seen before, nor than `maxAgeS`. Throws {@link StaleError}, {@link ForkError}, {@link
+   * NoHonestServerError}.
    */
   newestHead(): Promise<VerifiedHead> {
-    return whenCaughtUp(() => this.#newestOnce());
+    return whenCaughtUp(() => this.#tryNewestHead());
   }
 
-  async #newestOnce(): Promise<VerifiedHead> {
-    const isAgeless = this.#maxAgeS === Number.POSITIVE_INFINITY;
-    const now = isAgeless ? undefined : this.#clock?.nowMs();
-    const newest = (await this.#newestShown()) ?? (await this.head());
+  async #tryNewestHead(): Promise<VerifiedHead> {
+    const acceptsAnyAge = this.#maxAgeS === Number.POSITIVE_INFINITY;
+    const now = acceptsAnyAge ? undefined : this.#clock?.nowMs();
+    const newest = (await this.#newestReported()) ?? (await this.head());
     // A state from before the current epoch cannot be the newest.
     const { network } = this.#trust;
-    const isOver = newest.logSize < (network.parent?.at.size ?? 0);
-    if (isOver) throw pastEpochError(newest.height, network.epoch);
+    const isFromPastEpoch = newest.logSize < (network.parent?.at.size ?? 0);
+    if (isFromPastEpoch) throw pastEpochError(newest.height, network.epoch);
     await this.#admit(newest);
     checkAge(newest, { maxAgeS: this.#maxAgeS, seenS: this.#seenS, nowMs: await now });
     return newest;
   }
 
-  async #newestShown(): Promise<VerifiedHead | undefined> {
+  async #newestReported(): Promise<VerifiedHead | undefined> {
     let newest: VerifiedHead | undefined;
     const heads = new Map<string, unknown>();
-    for (const [server, { verified, json }] of await this.#headsInTime()) {
+    for (const [server, { verified, json }] of await this.#collectHeads()) {
       heads.set(server, json);
       if (newest === undefined || isNewer(verified, newest)) newest = verified;
     }
@@ -174,21 +186,21 @@ export class MirrorClient extends ContentClient {
     return newest;
   }
 
-  /** Collects the heads of all servers that answer before the grace time after the first answer ends. */
-  async #headsInTime(): Promise<ReadonlyMap<string, Shown>> {
+  /** Collects the heads of all servers that respond within a grace period after the first response. */
+  async #collectHeads(): Promise<ReadonlyMap<string, ReceivedHead>> {
     const { servers, pool } = this;
     const startedMs = performance.now();
     let firstMs: number | undefined;
-    const { answers, silent } = await askMany<string, Shown>({
+    const { answers, silent } = await askMany<string, ReceivedHead>({
       choice: new InOrder(servers, { atOnce: servers.length }),
       ask: (server, { signal }) =>
-        this.#headOf(server, signal).catch((error: unknown) => {
+        this.#fetchHead(server, signal).catch((error: unknown) => {
           if (!signal.aborted) pool.rememberFailure(server, error);
           throw error;
         }),
       graceMs: ({ size }) => {
         firstMs ??= performance.now() - startedMs;
-        return graceFor(firstMs, size < quorumOf(servers.length) ? grace.first : grace.enough);
+        return graceFor(firstMs, size < quorumOf(servers.length) ? grace.first : grace.quorum);
       },
     });
     for (const server of silent) pool.rememberLate(server);
@@ -196,21 +208,21 @@ export class MirrorClient extends ContentClient {
   }
 
   /**
-   * Checks a head against the newest one seen before, and stores it before it is used. One after the other: a concurrent
-   * call with an older head must not replace a newer mark.
+   * Checks a head against the high-water mark, and stores it before it is used. Calls are serialised: a concurrent call
+   * with an older head must not replace a newer mark.
    */
   #admit(head: VerifiedHead): Promise<void> {
-    const admitted = this.#admitted.then(() => this.#compare(head));
-    this.#admitted = admitted.catch(() => undefined);
+    const admitted = this.#markUpdates.then(() => this.#checkAndStoreMark(head));
+    this.#markUpdates = admitted.catch(() => undefined);
     return admitted;
   }
 
-  async #compare(head: VerifiedHead): Promise<void> {
+  async #checkAndStoreMark(head: VerifiedHead): Promise<void> {
     if (this.#marks === undefined) return;
     const mark = await this.#marks.read();
     this.#seenS = Math.max(this.#seenS, mark?.leaseS ?? 0);
     if (mark !== undefined)
-      await this.#small<void>("a proof that the log only grew", (server, options) =>
+      await this.#requestSmall<void>("a proof that the log only grew", (server, options) =>
         compareWithMark(this.#trust, { mark, head }, (from, to) =>
           consistencyFromTiles(server, { from, to }, options),
         ),
@@ -218,7 +230,7 @@ export class MirrorClient extends ContentClient {
     if (mark === undefined || isNewer(head, mark)) await this.#marks.write(markOf(head));
   }
 
-  async #headOf(server: string, signal: AbortSignal): Promise<Shown> {
+  async #fetchHead(server: string, signal: AbortSignal): Promise<ReceivedHead> {
     const timeoutMs = this.pool.timeoutMs / 3;
     const json = await askFields(`${server}/.smalti/head`, { timeoutMs, signal });
     const verified = await verifyAcrossEpochs(this.#trust, server, () =>
@@ -237,7 +249,7 @@ export class MirrorClient extends ContentClient {
   async heightAt(tsMs: number, known?: VerifiedHead): Promise<number> {
     const newest = known ?? (await this.newestHead());
     if (newest.tsMs <= tsMs) return newest.height;
-    return this.#small<number>("the height at a time", async (server, options) => {
+    return this.#requestSmall<number>("the height at a time", async (server, options) => {
       const url = `${server}/.smalti/v1/height-at?ms=${Math.floor(tsMs)}`;
       const { height } = await askFields(url, options);
       if (!isNatural(height)) return wrong("returned no height");
@@ -254,36 +266,39 @@ export class MirrorClient extends ContentClient {
   /** Returns a verified proof of the entry at `TREE/path` at a height. */
   proof(path: string, height: number): Promise<string> {
     const url = `/.smalti/proof/${height}/${path.split("/").map(encodeURIComponent).join("/")}`;
-    return this.#small(`a proof of ${path}`, async (server, options) => {
-      const written = proofText(await askBytes(`${server}${url}`, limits.proofBytesMax, options));
-      if (!written.ok) return written;
-      const check = () => checkPathProof(this.#trust, written.value);
+    return this.#requestSmall(`a proof of ${path}`, async (server, options) => {
+      const text = proofText(await askBytes(`${server}${url}`, limits.proofBytesMax, options));
+      if (!text.ok) return text;
+      const check = () => checkPathProof(this.#trust, text.value);
       const proven = await verifyAcrossEpochs(this.#trust, server, check);
       if (!proven.ok) return proven;
       if (proven.value.path !== path || proven.value.height !== height)
         return wrong(`sent a proof of ${proven.value.path} at height ${proven.value.height}`);
-      return this.#withHops(readPathProof(written.value), writePathProof);
+      return this.#withHops(readPathProof(text.value), writePathProof);
     });
   }
 
-  /** Returns a verified proof that one log is a prefix of another. Sizes in leaves; `to` defaults to the newest. */
+  /**
+   * Returns a verified proof that the transparency log of `from` leaves is a prefix of that of `to` (default: the
+   * newest).
+   */
   consistency(from: number, to?: number): Promise<string> {
     const query = to === undefined ? "" : `?to=${to}`;
-    return this.#small(`a proof from ${from} leaves on`, async (server, options) => {
+    return this.#requestSmall(`a proof from ${from} leaves on`, async (server, options) => {
       const url = `${server}/.smalti/consistency/${from}${query}`;
-      const written = proofText(await askBytes(url, limits.proofBytesMax, options));
-      if (!written.ok) return written;
-      const check = () => checkConsistency(this.#trust, written.value);
+      const text = proofText(await askBytes(url, limits.proofBytesMax, options));
+      if (!text.ok) return text;
+      const check = () => checkConsistency(this.#trust, text.value);
       const checked = await verifyAcrossEpochs(this.#trust, server, check);
       if (!checked.ok) return checked;
-      return this.#withHops(readConsistency(written.value), writeConsistency);
+      return this.#withHops(readConsistency(text.value), writeConsistency);
     });
   }
 
-  /** Adds the hops to the current epoch, so that the proof can be checked offline with the genesis alone. */
-  #withHops<T>(read: Result<T>, write: (proof: T) => string): Result<string> {
+  /** Adds the hops (epoch-change proofs) to the current epoch, so that the genesis alone verifies the proof offline. */
+  #withHops<T>(parsed: Result<T>, write: (proof: T) => string): Result<string> {
     const { hops } = this.#trust;
-    return read.ok ? { ok: true, value: write({ ...read.value, hops }) } : read;
+    return parsed.ok ? { ok: true, value: write({ ...parsed.value, hops }) } : parsed;
   }
 
   // ── trees ──
@@ -300,7 +315,7 @@ export class MirrorClient extends ContentClient {
     return entry;
   }
 
-  /** Returns the entries of a directory. */
+  /** Returns the entries of the directory whose digest is `root`; none for `undefined`. */
   async list(root: Digest | undefined): Promise<ReturnType<DirectoryStore["list"]>> {
     await this.#nodes.load(root, false);
     return this.#nodes.lookUp((store) => store.list(root));
@@ -338,35 +353,37 @@ export class MirrorClient extends ContentClient {
   ): Promise<readonly Difference[]> {
     const before = await this.rootOf(head, tree);
     if (before === undefined) return additionsOf(local);
-    const own = new Map<Digest, Uint8Array>();
-    const after = rootOfLeaves(local, own);
-    for (const [digest, node] of own) this.#nodes.keep(digest, node);
-    await this.#nodes.load(before, true, (digest) => own.has(digest));
+    const localNodes = new Map<Digest, Uint8Array>();
+    const after = rootOfLeaves(local, localNodes);
+    for (const [digest, node] of localNodes) this.#nodes.keep(digest, node);
+    await this.#nodes.load(before, true, (digest) => localNodes.has(digest));
     return [...differences(this.#nodes.store, { before, after })];
   }
 
-  /** The directories fetched so far. A lookup throws MissingNodeError if it needs more. */
+  /**
+   * The directories fetched so far. A lookup throws `MissingNodeError` if it needs a node that has not been fetched.
+   */
   get directories(): DirectoryStore {
     return this.#nodes.store;
   }
 
   /**
-   * Fetches the directory nodes on the way to `TREE/path` of a verified state, in one request. The nodes need no other
-   * proof: their digests link them to the root of the state.
+   * Fetches the directory nodes along `TREE/path` of a verified state, in one request. The nodes need no other proof:
+   * their digests link them to the root of the state.
    */
   async fetchPathNodes(
     path: string,
     { height, trees }: Pick<VerifiedHead, "height" | "trees">,
   ): Promise<void> {
     const url = `/.smalti/proof/${height}/${path.split("/").map(encodeURIComponent).join("/")}`;
-    await this.#small<undefined>(`the way to ${path}`, async (server, options) => {
+    await this.#requestSmall<undefined>(`the way to ${path}`, async (server, options) => {
       const bytes = await askBytes(`${server}${url}`, limits.proofBytesMax, options);
-      const written = proofText(bytes);
-      const read = written.ok ? readPathProof(written.value) : written;
-      if (!read.ok) return read;
-      const entry = entryIn(read.value.nodes, trees, { path: path.split("/") });
+      const text = proofText(bytes);
+      const parsed = text.ok ? readPathProof(text.value) : text;
+      if (!parsed.ok) return parsed;
+      const entry = entryIn(parsed.value.nodes, trees, { path: path.split("/") });
       if (!entry.ok) return entry;
-      for (const node of read.value.nodes) this.#nodes.keep(nodeDigest(node), node);
+      for (const node of parsed.value.nodes) this.#nodes.keep(nodeDigest(node), node);
       return { ok: true, value: undefined };
     });
   }
@@ -376,7 +393,7 @@ export class MirrorClient extends ContentClient {
     return this.fetchPathNodes(path, head);
   }
 
-  /** Fetches the directories below one level by level, at most `nodesMax` nodes. */
+  /** Fetches the directories below `root` breadth first, at most `nodesMax` nodes. */
   prefetch(root: Digest, nodesMax: number): Promise<void> {
     return this.#nodes.prefetch(root, nodesMax);
   }
@@ -386,7 +403,7 @@ export class MirrorClient extends ContentClient {
     return this.#nodes.load(root, false);
   }
 
-  /** Clears the fetched directory nodes if there are more than `nodesMax`. */
+  /** Clears the cache of directory nodes if it has more than `nodesMax`. A long-lived client must call it regularly. */
   trim(nodesMax: number): void {
     this.#nodes.trim(nodesMax);
   }

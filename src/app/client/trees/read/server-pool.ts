@@ -12,53 +12,63 @@ import {
 } from "../../../shared/http/index.ts";
 import { ForkError, StaleError } from "../trust/high-water.ts";
 
-/** An answer of a server that does not verify. */
+/** A server's response that failed verification. */
 export interface Lie {
+  /** The server's base URL. */
   readonly server: string;
+  /** Stable code of the failed check, such as `WRONG_BYTES`. */
   readonly code: string;
+  /** What was wrong, for people to read. */
   readonly detail: string;
   /** The requested path, if the request was for a file by its path. */
   readonly url?: string | undefined;
 }
 
-/** Number of lies to remember; the oldest are dropped. */
-const liesKept = 256;
+/** Number of invalid responses to remember; the oldest are dropped. */
+const liesMax = 256;
 
-/** No server gave an answer that verifies. `lies` names the servers that lied. */
+/**
+ * No server gave a response that verifies. `lies` lists the invalid responses. `code` is VERIFICATION_FAILED if there
+ * were any, and NO_SERVER if all servers merely failed.
+ */
 export class NoHonestServerError extends Error {
   override readonly name = "NoHonestServerError";
   readonly code: string;
   readonly lies: readonly Lie[];
-  constructor(what: string, lies: readonly Lie[], reasons: readonly string[]) {
-    const told = [...lies.map((lie) => `${lie.server}: refused, ${lie.detail}`), ...reasons];
-    super(`no server could provide ${what}\n  ${told.join("\n  ")}`);
+  constructor(description: string, lies: readonly Lie[], reasons: readonly string[]) {
+    const lines = [...lies.map((lie) => `${lie.server}: refused, ${lie.detail}`), ...reasons];
+    super(`no server could provide ${description}\n  ${lines.join("\n  ")}`);
     this.code = lies.length > 0 ? "VERIFICATION_FAILED" : "NO_SERVER";
     this.lies = lies;
   }
 }
 
-/** Milliseconds for which a server that failed or was late is ranked behind the others. */
-const failedMs = 30_000;
+/** Milliseconds for which a server that failed or was slow is ranked behind the others. */
+const failurePenaltyMs = 30_000;
 /**
- * Slowest transfers for which a server is not given up, bytes per millisecond. The next one counts only once every server
- * was slower, or failed: then the line is slow, and waiting is better than nothing.
+ * Minimum transfer rates in bytes per millisecond. The next lower one applies only once every server was too slow or
+ * failed: then our own link is the likely cause, and a slow transfer is better than none.
  */
-const paces = [leastBytesPerMs, 16, 4, 1] as const;
-/** A server that lags so far is left for another one, which may be faster. */
-const firstTry: Pace = { bytesPerMs: leastBytesPerMs, lagMs: 1000 };
-/** Milliseconds after which the first pace is tried again. A server that was too slow is ranked last for as long. */
-const patientMs = 600_000;
+const minRates = [leastBytesPerMs, 16, 4, 1] as const;
+/** On its first try, a server that falls this far behind the rate is dropped for another one, which may be faster. */
+const firstTryRate: Pace = { bytesPerMs: leastBytesPerMs, lagMs: 1000 };
+/**
+ * Milliseconds after which the highest minimum rate applies again. A server that was too slow is ranked low for as
+ * long.
+ */
+const slowLinkMs = 600_000;
 
-const aWhile = (ms: number): ConstructorParameters<typeof Avoided>[0] => ({
+const fixedBackoff = (ms: number): ConstructorParameters<typeof Avoided>[0] => ({
   firstMs: ms,
   longestMs: ms,
 });
 
 export interface PoolOptions {
-  /** Bound: the configured servers; constant. */
+  /** Base URLs of the servers. None of them is trusted. */
   readonly servers: readonly string[];
+  /** Called for each response that fails verification. */
   readonly onLie?: (lie: Lie) => void;
-  /** Milliseconds without a byte after which a request is given up. */
+  /** Idle timeout: milliseconds without a byte after which a request is aborted. */
   readonly timeoutMs?: number;
   /** @deprecated Use `timeoutMs`. */
   readonly patienceMs?: number;
@@ -66,22 +76,23 @@ export interface PoolOptions {
 
 /** Untrusted servers, ranked by their behaviour so far. */
 export class ServerPool {
-  /** Bound: the configured servers; constant. */
+  /** The base URLs, in the configured order and without trailing slashes. */
   readonly servers: readonly string[];
+  /** Idle timeout of a request, milliseconds. */
   readonly timeoutMs: number;
-  /** Bound: the newest `liesKept` (256). */
+  /** The responses that failed verification, oldest first. Bound: the most recent `liesMax` (256). */
   readonly lies: Lie[] = [];
   readonly #onLie: (lie: Lie) => void;
-  /** Bound: the configured servers, and the liars remembered in the file. */
-  readonly #liars = new Set<string>();
-  readonly #failed = new Avoided(aWhile(failedMs));
-  readonly #tooSlow = new Avoided(aWhile(patientMs));
-  /** Servers that were left at their first try. */
-  readonly #lagged = new Avoided(aWhile(slowLine.ms));
-  /** Servers that were late with a small answer, or lacked content. */
-  readonly #late = new Avoided(aWhile(failedMs));
-  /** Index in {@link paces}, and the time until which it counts. */
-  #patience = { step: 0, untilMs: 0 };
+  /** Bound: the configured servers, and those passed to `distrust`. */
+  readonly #dishonest = new Set<string>();
+  readonly #failed = new Avoided(fixedBackoff(failurePenaltyMs));
+  readonly #tooSlow = new Avoided(fixedBackoff(slowLinkMs));
+  /** Servers that were dropped as slow on their first try. */
+  readonly #droppedOnFirstTry = new Avoided(fixedBackoff(slowLine.ms));
+  /** Servers that were slow with a small response, or lacked content. */
+  readonly #late = new Avoided(fixedBackoff(failurePenaltyMs));
+  /** Index in {@link minRates}, and the time until which it applies. */
+  #rateLevel = { step: 0, untilMs: 0 };
 
   constructor({ servers, onLie, timeoutMs, patienceMs }: PoolOptions) {
     this.servers = servers.map((server) => server.replace(/\/+$/, ""));
@@ -89,54 +100,61 @@ export class ServerPool {
     this.#onLie = onLie ?? (() => undefined);
   }
 
-  // biome-ignore lint/complexity/useMaxParams: a lie has these four facts
+  /** Records a response that failed verification, ranks the server last, and calls `onLie`. */
+  // biome-ignore lint/complexity/useMaxParams: the four fields of a `Lie`; the signature is public
   lie(server: string, code: string, detail: string, url?: string): Lie {
     const lie = { server, code, detail, url };
-    this.#liars.add(server);
+    this.#dishonest.add(server);
     this.lies.push(lie);
-    if (this.lies.length > liesKept) this.lies.shift();
+    if (this.lies.length > liesMax) this.lies.shift();
     this.#onLie(lie);
     return lie;
   }
 
   /**
-   * The servers in the order in which they are asked: late ones after the others, then those that failed, then liars.
+   * The servers in the order in which they are tried: healthy ones, then late ones, then failed ones, then dishonest
+   * ones.
    */
   get order(): readonly string[] {
     const rank = (server: string): number => {
-      if (this.#liars.has(server)) return 3;
+      if (this.#dishonest.has(server)) return 3;
       return this.isAvoided(server) ? 2 : this.#late.has(server) ? 1 : 0;
     };
     return [...this.servers].sort((a, b) => rank(a) - rank(b));
   }
 
   /**
-   * Ranks a server behind the others for a while, because it was silent while they answered, or lacks what they may have.
-   * That is no fault.
+   * Ranks a server behind the others for a while, because it was silent while they responded, or lacks content that
+   * they may have. This does not count as a failure.
    */
   rememberLate(server: string): void {
     this.#late.failed(server);
   }
 
-  /** Ranks these servers last, because they lied to an earlier client. */
+  /** Ranks these servers last, for example because they sent invalid data to an earlier client. */
   distrust(servers: Iterable<string>): void {
-    for (const server of servers) this.#liars.add(server);
+    for (const server of servers) this.#dishonest.add(server);
   }
 
-  get #step(): number {
-    return performance.now() < this.#patience.untilMs ? this.#patience.step : 0;
+  get #rateStep(): number {
+    return performance.now() < this.#rateLevel.untilMs ? this.#rateLevel.step : 0;
   }
 
-  /** Slowest transfer for which a server is not given up, bytes per millisecond. */
+  /** The current minimum transfer rate, bytes per millisecond. A slower transfer is aborted. */
   get pace(): number {
-    return paces[this.#step] ?? leastBytesPerMs;
+    return minRates[this.#rateStep] ?? leastBytesPerMs;
   }
 
-  /** The pace at which a server is left for another one, if that is worth a try. Each is left so only once. */
+  /**
+   * Returns the stricter rate limit for a server's first try, or `undefined` if switching servers is unlikely to help.
+   * A server that was dropped under this limit is exempt from it for a while.
+   */
   firstTryOf(server: string): Pace | undefined {
-    const isWorthIt =
-      this.servers.length > 1 && this.#step === 0 && this.#lagged.count < slowLine.sources;
-    return isWorthIt && !this.#lagged.has(server) ? firstTry : undefined;
+    const isSwitchUseful =
+      this.servers.length > 1 &&
+      this.#rateStep === 0 &&
+      this.#droppedOnFirstTry.count < slowLine.sources;
+    return isSwitchUseful && !this.#droppedOnFirstTry.has(server) ? firstTryRate : undefined;
   }
 
   /** @deprecated Use `timeoutMs`. */
@@ -144,113 +162,114 @@ export class ServerPool {
     return this.timeoutMs;
   }
 
-  /** Milliseconds that a server may take for an answer of this length. */
+  /** Returns the deadline in milliseconds for a response of this length. */
   msFor(bytes: number): number {
     return this.timeoutMs + Math.ceil(bytes / this.pace);
   }
 
-  /** Whether the server lied, or failed recently. */
+  /** Whether the server has sent invalid data, or has recently failed or been too slow. */
   isAvoided(server: string): boolean {
-    return this.#liars.has(server) || this.#failed.has(server) || this.#tooSlow.has(server);
+    return this.#dishonest.has(server) || this.#failed.has(server) || this.#tooSlow.has(server);
   }
 
   /** Ranks a server that failed behind the others for a while. Returns a description of the failure. */
   rememberFailure(server: string, error: unknown): string {
-    // A 4xx status is a valid answer: the server does not have the content.
+    // A 4xx status is a valid response: the server does not have the content.
     if (error instanceof ServerError && error.status >= 400 && error.status < 500)
       this.rememberLate(server);
     else if (!isTooSlow(error)) this.#failed.failed(server);
     else if (this.firstTryOf(server) === undefined) this.#tooSlow.failed(server);
     // It may have stalled only once.
-    else for (const those of [this.#lagged, this.#failed]) those.failed(server);
-    return error instanceof ServerError ? error.message : `${server}: ${reasonOf(error)}`;
+    else for (const backoff of [this.#droppedOnFirstTry, this.#failed]) backoff.failed(server);
+    return error instanceof ServerError ? error.message : `${server}: ${describeError(error)}`;
   }
 
   /**
-   * Asks servers one after another until an answer verifies. `url` is the requested path, if the request is for a file
-   * by its path. With `hedgeMs`, meant for small answers, the next server is asked as well after this many milliseconds
-   * of silence. A string is the `url` alone. If all failed to send a longer answer, and some only because they were slow,
-   * it asks again with more patience. Throws {@link NoHonestServerError}.
+   * Tries servers one after another until a response verifies. `description` names the request in errors. `url` is the
+   * requested path, if the request is for a file by its path; a string as `options` is the `url` alone. With `hedgeMs`,
+   * meant for small responses, the next server is tried as well after this many milliseconds of silence. If all servers
+   * fail to send a large response, and some only because they were slow, it retries with a lower minimum rate. Throws
+   * {@link NoHonestServerError}.
    */
   async first<T>(
-    what: string,
+    description: string,
     attempt: Attempt<T>,
-    how: string | { readonly url?: string | undefined; readonly hedgeMs?: number } = {},
+    options: string | { readonly url?: string | undefined; readonly hedgeMs?: number } = {},
   ): Promise<T> {
-    const { url, hedgeMs } = typeof how === "string" ? { url: how } : how;
+    const { url, hedgeMs } = typeof options === "string" ? { url: options } : options;
     for (;;) {
-      const step = this.#step;
+      const step = this.#rateStep;
       let isSlow = false;
       const onSlow = (): void => {
         isSlow = true;
       };
       try {
-        return await this.#once(what, attempt, { url, hedgeMs, onSlow });
+        return await this.#tryAll(description, attempt, { url, hedgeMs, onSlow });
       } catch (error) {
-        // The time for a small answer does not depend on the pace.
+        // The deadline of a small response does not depend on the minimum rate.
         const isSmall = hedgeMs !== undefined;
-        if (!isSlow || isSmall || step === paces.length - 1) throw error;
-        this.#patience = { step: step + 1, untilMs: performance.now() + patientMs };
+        if (!isSlow || isSmall || step === minRates.length - 1) throw error;
+        this.#rateLevel = { step: step + 1, untilMs: performance.now() + slowLinkMs };
       }
     }
   }
 
-  async #once<T>(
-    what: string,
+  async #tryAll<T>(
+    description: string,
     attempt: Attempt<T>,
-    of: {
+    options: {
       readonly url: string | undefined;
       readonly hedgeMs: number | undefined;
-      /** Called when a server is given up because it is slow. */
+      /** Called when a server is dropped because it is slow. */
       readonly onSlow: () => void;
     },
   ): Promise<T> {
     const [lies, reasons]: [Lie[], string[]] = [[], []];
     const { answers } = await askMany<string, T>({
       choice: new InOrder(this.order),
-      hedgeMs: of.hedgeMs,
+      hedgeMs: options.hedgeMs,
       ask: async (server, { signal }) => {
-        const answer = async (): Promise<Result<T>> => attempt(server, signal);
-        const result = await answer().catch((error: unknown) => {
-          // That a request was cancelled says nothing about the server.
+        const send = async (): Promise<Result<T>> => attempt(server, signal);
+        const result = await send().catch((error: unknown) => {
+          // A cancelled request is not the server's fault.
           if (!signal.aborted && !isFinal(error)) reasons.push(this.rememberFailure(server, error));
-          if (!signal.aborted && isTooSlow(error)) of.onSlow();
+          if (!signal.aborted && isTooSlow(error)) options.onSlow();
           throw error;
         });
         if (result.ok) return result.value;
         const { code, detail } = result.error;
-        lies.push(this.lie(server, code, detail, of.url));
+        lies.push(this.lie(server, code, detail, options.url));
         throw new CodedError(code, detail);
       },
       isFinal,
       onLate: (server) => this.rememberLate(server),
     });
     for (const value of answers.values()) return value;
-    throw new NoHonestServerError(what, lies, reasons);
+    throw new NoHonestServerError(description, lies, reasons);
   }
 }
 
-/** Whether an error concerns the client itself, whatever other servers say. */
+/** Whether an error concerns the client's own state, so that trying another server cannot help. */
 const isFinal = (error: unknown): boolean =>
   error instanceof StaleError || error instanceof ForkError;
 
-/** Asks one server. `signal` aborts when its answer is no longer needed. */
+/** Sends a request to one server. `signal` aborts when the response is no longer needed. */
 type Attempt<T> = (server: string, signal: AbortSignal) => Promise<Result<T>>;
 
-/** Number of servers that answer if fewer than a third of them fail. */
+/** Number of servers that respond if fewer than a third of them fail. */
 export function quorumOf(servers: number): number {
   return servers - Math.floor((servers - 1) / 3);
 }
 
-/** Milliseconds of silence after which a server counts as hanging, for answers that fit a few packets. */
+/** Milliseconds of silence after which a server counts as hanging, for responses that fit into a few packets. */
 export const smallHedgeMs = 700;
 
-/** Reports that a server's answer is wrong. */
+/** Returns the result for a response that failed verification. */
 export function wrong(detail: string): Result<never> {
   return { ok: false, error: { code: "WRONG_BYTES", detail } };
 }
 
-function reasonOf(error: unknown): string {
+function describeError(error: unknown): string {
   const { cause } = error as { cause?: { code?: string } };
   return cause?.code ?? (error instanceof Error ? error.message : String(error));
 }

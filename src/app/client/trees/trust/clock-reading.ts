@@ -12,18 +12,18 @@ import {
 } from "../../../../core/time/index.ts";
 import { askBytes, askMany, InOrder } from "../../../shared/http/index.ts";
 
-/** How far a writer's clock is ahead of the one of this machine. */
+/** How far a writer's clock is ahead of this machine's. */
 export interface HostClock {
   readonly name: string;
   readonly key: PublicKey;
-  /** `undefined` if the host gave no valid answer. */
+  /** `undefined` if the host gave no valid response. */
   readonly offset: TimeInterval | undefined;
   /** Why it gave none. */
   readonly problem: string | undefined;
 }
 
-/** One step of a chain of signed answers (RFC 10049 §8.4). All values are in base64. */
-interface ReportedAnswer {
+/** One link of a chain of signed Roughtime responses (RFC 10049 §8.4). All values are in base64. */
+interface ReportedResponse {
   readonly rand?: string;
   readonly publicKey: string;
   readonly request: string;
@@ -33,104 +33,121 @@ interface ReportedAnswer {
 /** What the clocks of the writers show. */
 export interface ClockReading {
   /**
-   * How far the true time is ahead of the clock of this machine, while at most f writers lie. `undefined` if too few
-   * answered, or if more of them must be wrong.
+   * How far the true time is ahead of this machine's clock, provided that at most f writers are Byzantine. `undefined`
+   * if too few responded, or if more than f of them must be wrong.
    */
   readonly agreed: TimeInterval | undefined;
   readonly clocks: readonly HostClock[];
-  /** The answers in their order, which each nonce proves. They show others that clocks contradict one another. */
-  readonly responses: readonly ReportedAnswer[];
+  /** The responses in order, which their nonces prove. They show third parties that clocks contradict one another. */
+  readonly responses: readonly ReportedResponse[];
 }
 
-const answerBytesMax = 4096;
-/** Time in which one writer must answer, milliseconds. All together may take three seconds, or half as long each. */
-const [timeoutMs, togetherMs] = [700, 3000];
+const responseBytesMax = 4096;
+/** Timeouts in milliseconds, for one writer and for all. The total is at least half a timeout per writer. */
+const [timeoutMs, totalTimeoutMs] = [700, 3000];
 
-/** A valid answer: what it says of the true time, and how to show it to others. */
-interface Heard {
-  readonly answer: Uint8Array;
-  readonly truth: TimeInterval;
-  readonly reported: ReportedAnswer;
+/** A valid response, the offset of the true time that it claims, and its form for reports. */
+interface TimeSample {
+  readonly response: Uint8Array;
+  readonly claimedOffset: TimeInterval;
+  readonly reported: ReportedResponse;
 }
 
-/** Returns `agreed` of a {@link ClockReading} by the first quorum that answers: a writer that hangs delays nobody. */
+/**
+ * Returns `agreed` of a {@link ClockReading} from the first quorum that responds, so a hanging writer causes no delay.
+ */
 export async function readAgreed(trust: Trust): Promise<TimeInterval | undefined> {
   const { writers, quorum, faults } = trust.network;
   const { isEnough, answers } = await askMany({
     choice: new InOrder(writers, { atOnce: writers.length, enough: quorum }),
     ask: async (writer, { signal }): Promise<TimeInterval> => {
-      const { clock, heard } = await readOne(writer, undefined, { ...trust, deadline: signal });
-      if (heard === undefined) throw new CodedError("NO_SERVER", `${clock.name}: ${clock.problem}`);
-      return heard.truth;
+      const { clock, sample } = await readWriterClock(writer, undefined, {
+        ...trust,
+        deadline: signal,
+      });
+      if (sample === undefined)
+        throw new CodedError("NO_SERVER", `${clock.name}: ${clock.problem}`);
+      return sample.claimedOffset;
     },
   });
   return isEnough ? agreedInterval([...answers.values()], faults.f) : undefined;
 }
 
 /**
- * Asks all writers for the time, one after the other in random order. Each question contains a digest of the answer
- * before it.
+ * Requests the time from all writers, one after another in random order. Each request contains a digest of the previous
+ * response.
  */
 export async function readClocks(trust: Trust): Promise<ClockReading> {
   const { writers, quorum, faults } = trust.network;
   const clocks: HostClock[] = [];
-  const heard: Heard[] = [];
-  const deadline = AbortSignal.timeout(Math.max(togetherMs, (writers.length * timeoutMs) / 2));
+  const samples: TimeSample[] = [];
+  const deadline = AbortSignal.timeout(Math.max(totalTimeoutMs, (writers.length * timeoutMs) / 2));
   for (const writer of shuffled(writers)) {
     if (deadline.aborted) break;
-    const { clock, ...of } = await readOne(writer, heard.at(-1)?.answer, { ...trust, deadline });
+    const { clock, sample } = await readWriterClock(writer, samples.at(-1)?.response, {
+      ...trust,
+      deadline,
+    });
     clocks.push(clock);
-    if (of.heard !== undefined) heard.push(of.heard);
+    if (sample !== undefined) samples.push(sample);
   }
-  const truths = heard.map(({ truth }) => truth);
-  const agreed = truths.length >= quorum ? agreedInterval(truths, faults.f) : undefined;
+  const claimedOffsets = samples.map(({ claimedOffset }) => claimedOffset);
+  const agreed =
+    claimedOffsets.length >= quorum ? agreedInterval(claimedOffsets, faults.f) : undefined;
   clocks.sort((a, b) => (a.name < b.name ? -1 : 1));
-  return { agreed, clocks, responses: heard.map(({ reported }) => reported) };
+  return { agreed, clocks, responses: samples.map(({ reported }) => reported) };
 }
 
-async function readOne(
+async function readWriterClock(
   { name, nodeKey: key, http }: Network["writers"][number],
-  before: Uint8Array | undefined,
-  by: { readonly verifier: Verifier; readonly deadline: AbortSignal },
-): Promise<{ readonly clock: HostClock; readonly heard?: Heard }> {
+  previous: Uint8Array | undefined,
+  options: { readonly verifier: Verifier; readonly deadline: AbortSignal },
+): Promise<{ readonly clock: HostClock; readonly sample?: TimeSample }> {
   const rand = randomBytes(32);
-  const request = requestTime(key, before === undefined ? rand : nextNonce(before, rand));
+  const request = requestTime(key, previous === undefined ? rand : nextNonce(previous, rand));
   const [sentMs, startMs] = [Date.now(), performance.now()];
-  const silent = (problem: string) => ({ clock: { name, key, offset: undefined, problem } });
-  const answer = await ask(http, request, by.deadline).catch((error: unknown) => String(error));
-  if (typeof answer === "string") return silent(answer);
-  const cameMs = sentMs + performance.now() - startMs;
-  const time = readTime(answer, { request, key, verifier: by.verifier });
-  if (!time.ok) return silent(time.error.detail);
+  const failure = (problem: string) => ({ clock: { name, key, offset: undefined, problem } });
+  const response = await postTimeRequest(http, request, options.deadline).catch((error: unknown) =>
+    String(error),
+  );
+  if (typeof response === "string") return failure(response);
+  const receivedMs = sentMs + performance.now() - startMs;
+  const time = readTime(response, { request, key, verifier: options.verifier });
+  if (!time.ok) return failure(time.error.detail);
   const { atMs, radiusMs } = time.value;
   return {
     clock: {
-      ...{ name, key, problem: undefined },
-      offset: { fromMs: atMs - cameMs, toMs: atMs - sentMs },
+      name,
+      key,
+      problem: undefined,
+      offset: { fromMs: atMs - receivedMs, toMs: atMs - sentMs },
     },
-    heard: {
-      answer,
-      truth: { fromMs: atMs - radiusMs - cameMs, toMs: atMs + radiusMs - sentMs },
+    sample: {
+      response,
+      claimedOffset: { fromMs: atMs - radiusMs - receivedMs, toMs: atMs + radiusMs - sentMs },
       reported: {
-        ...(before === undefined ? {} : { rand: toBase64(rand) }),
+        ...(previous === undefined ? {} : { rand: toBase64(rand) }),
         publicKey: toBase64(fromHex(key)),
         request: toBase64(request),
-        response: toBase64(answer),
+        response: toBase64(response),
       },
     },
   };
 }
 
-function ask(http: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-  return askBytes(`${http}/.smalti/v1/time`, answerBytesMax, {
-    ...{ method: "POST", body, signal, timeoutMs },
+function postTimeRequest(http: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+  return askBytes(`${http}/.smalti/v1/time`, responseBytesMax, {
+    method: "POST",
+    body,
+    signal,
+    timeoutMs,
     headers: { "content-type": "application/octet-stream" },
   });
 }
 
 function shuffled<T>(items: readonly T[]): readonly T[] {
   return items
-    .map((item) => ({ item, at: Math.random() }))
-    .sort((a, b) => a.at - b.at)
+    .map((item) => ({ item, rank: Math.random() }))
+    .sort((a, b) => a.rank - b.rank)
     .map(({ item }) => item);
 }

@@ -8,7 +8,7 @@ import { type Trust, walkHops } from "../../../../core/proof/index.ts";
 import { writeDurably } from "../durable-file.ts";
 import { type FoundHop, hopsFrom } from "./epochs.ts";
 
-/** Stores the hops by which a client reached the newest epoch that it knows. */
+/** Stores the hops (epoch-change proofs) by which a client reached the newest epoch that it knows. */
 export interface HopStore {
   read(): Promise<readonly Uint8Array[]>;
   write(hops: readonly Uint8Array[]): Promise<void>;
@@ -24,7 +24,7 @@ export class EpochTrust implements Trust {
   #hops: readonly Uint8Array[];
   readonly #store: HopStore | undefined;
   /** Resolves once the hops found so far are stored. */
-  #taken: Promise<void> = Promise.resolve();
+  #pendingWrites: Promise<void> = Promise.resolve();
 
   constructor({ network, verifier, hops = [] }: Trust, store?: HopStore) {
     this.#network = network;
@@ -37,8 +37,8 @@ export class EpochTrust implements Trust {
   static async remembered(trust: Trust, store: HopStore): Promise<EpochTrust> {
     const hops = await store.read();
     const network = walkHops(trust, hops);
-    const taken = hops.slice(0, network.epoch - trust.network.epoch);
-    return new EpochTrust({ ...trust, network, hops: taken }, store);
+    const verified = hops.slice(0, network.epoch - trust.network.epoch);
+    return new EpochTrust({ ...trust, network, hops: verified }, store);
   }
 
   get network(): Network {
@@ -58,19 +58,19 @@ export class EpochTrust implements Trust {
     options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
   ): Promise<boolean> {
     const { epoch } = this.#network;
-    const found = await hopsFrom(server, this, options);
-    // One after the other: a concurrent call with fewer hops must not replace what is stored.
-    const taken = this.#taken.then(() => this.#take(found));
-    this.#taken = taken.catch(() => undefined);
-    await taken;
+    const fetched = await hopsFrom(server, this, options);
+    // Serialised: a concurrent call with fewer hops must not replace what is stored.
+    const applied = this.#pendingWrites.then(() => this.#apply(fetched));
+    this.#pendingWrites = applied.catch(() => undefined);
+    await applied;
     return this.#network.epoch > epoch;
   }
 
-  async #take(found: readonly FoundHop[]): Promise<void> {
-    const further = found.filter(({ from }) => from.epoch >= this.#network.epoch);
-    const newest = further.at(-1)?.to;
+  async #apply(fetched: readonly FoundHop[]): Promise<void> {
+    const newer = fetched.filter(({ from }) => from.epoch >= this.#network.epoch);
+    const newest = newer.at(-1)?.to;
     if (newest === undefined) return;
-    const hops = [...this.#hops, ...further.map(({ wire }) => wire)];
+    const hops = [...this.#hops, ...newer.map(({ wire }) => wire)];
     await this.#store?.write(hops);
     this.#network = newest;
     this.#hops = hops;
@@ -78,8 +78,8 @@ export class EpochTrust implements Trust {
 }
 
 /**
- * Verifies an answer. If it is from an epoch unknown to this client, it first asks the server for the hops that lead
- * there: an honest server may be ahead of the client. Throws if the server does not answer that: this is no lie.
+ * Verifies a response. If it is from an epoch unknown to this client, first fetches the hops that lead there from the
+ * server: an honest server may be ahead of the client. Throws if that request fails, which is not proof of dishonesty.
  */
 export async function verifyAcrossEpochs<T>(
   trust: Trust,
@@ -104,8 +104,8 @@ export class HopFile implements HopStore {
 
   /** Treats a damaged file as empty: servers have the hops, and the high-water mark prevents a rollback. */
   async read(): Promise<readonly Uint8Array[]> {
-    const written = await readFile(this.path).catch(() => undefined);
-    const hops = written && read(new Uint8Array(written), hopsShape, "hops");
+    const content = await readFile(this.path).catch(() => undefined);
+    const hops = content && read(new Uint8Array(content), hopsShape, "hops");
     return hops?.ok ? hops.value : [];
   }
 

@@ -4,7 +4,7 @@ import type { Network } from "../../../../core/committee/index.ts";
 import { hopTo, type Trust } from "../../../../core/proof/index.ts";
 import { type Ask, askBytes } from "../../../shared/http/index.ts";
 
-/** A verified hop between two epochs. */
+/** A verified hop (epoch-change proof) between two epochs. */
 export interface FoundHop {
   readonly from: Network;
   readonly to: Network;
@@ -14,27 +14,27 @@ export interface FoundHop {
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
 
 /**
- * Fetches the hops that lead out of an epoch, and returns those that verify. The loop ends with the first answer that
- * does not advance: a lying server cannot present a hop that no quorum signed.
+ * Fetches the hops that lead out of an epoch, and returns those that verify. The loop ends with the first response that
+ * does not advance: a dishonest server cannot present a hop that no quorum signed.
  */
 export async function hopsFrom(
   server: string,
   trust: Trust,
   options: Pick<Ask, "timeoutMs" | "signal" | "reach"> = {},
 ): Promise<readonly FoundHop[]> {
-  const found: FoundHop[] = [];
+  const hops: FoundHop[] = [];
   let { network } = trust;
   for (;;) {
     const url = `${server}/.smalti/epochs?group=${network.group}&from=${network.epoch}`;
-    const answer = await askBytes(url, limits.syncBytesMax, { timeoutMs: 5000, ...options });
-    const wires = read(answer, hopsShape, "hops");
-    const before = found.length;
+    const response = await askBytes(url, limits.syncBytesMax, { timeoutMs: 5000, ...options });
+    const wires = read(response, hopsShape, "hops");
+    const countBefore = hops.length;
     for (const wire of wires.ok ? wires.value : []) {
       const to = hopTo({ ...trust, network }, wire);
-      if (!to.ok) return found;
-      found.push({ from: network, to: to.value, wire });
+      if (!to.ok) return hops;
+      hops.push({ from: network, to: to.value, wire });
       network = to.value;
     }
-    if (found.length === before) return found;
+    if (hops.length === countBefore) return hops;
   }
 }

@@ -18,12 +18,14 @@ import { readNote, verifyConsistency } from "../../../../core/crypto/index.ts";
 import type { Trust, VerifiedHead } from "../../../../core/proof/index.ts";
 import { writeDurably } from "../durable-file.ts";
 
-/** The newest head that a client has seen. It accepts no older one as the newest. */
+/** The newest head that a client has seen. The client rejects older heads as a rollback. */
 export interface HighWaterMark {
   readonly height: number;
+  /** Number of leaves in the transparency log. */
   readonly logSize: number;
-  /** 32 bytes. */
+  /** Root hash of the transparency log, 32 bytes. */
   readonly logRoot: Uint8Array;
+  /** When a quorum confirmed the checkpoint as the newest, POSIX seconds. */
   readonly leaseS: number;
   /** The checkpoint, as a signed note. */
   readonly note: string;
@@ -54,8 +56,8 @@ export class Marks implements MarkStore {
 export class StaleError extends Error {
   override readonly name = "StaleError";
   /**
-   * STALE: no recent lease. CLOCK_WRONG: nobody can say how recent it is. ROLLED_BACK: older than seen before. REFOUNDED:
-   * what was seen before is lost.
+   * STALE: no recent lease. CLOCK_WRONG: the local clock is behind, so the age is unknown. ROLLED_BACK: older than a
+   * state seen before. REFOUNDED: a state seen before was lost when the network was refounded.
    */
   readonly code: "STALE" | "CLOCK_WRONG" | "ROLLED_BACK" | "REFOUNDED";
   constructor(code: StaleError["code"], message: string) {
@@ -65,17 +67,17 @@ export class StaleError extends Error {
 }
 
 /**
- * How long servers may lag behind what a client has seen, milliseconds. After a change, not all hosts have it at once;
- * and another program of the same user may have seen it meanwhile.
+ * How long servers may lag behind what a client has seen, milliseconds. A change does not reach all hosts at once, and
+ * another program of the same user may already have seen it.
  */
 const lagMs = 2000;
 
-/** Asks again while the servers are behind what this client has seen, for a short time. */
-export async function whenCaughtUp<T>(ask: () => Promise<T>): Promise<T> {
+/** Retries for a short time while the servers are behind what this client has seen. */
+export async function whenCaughtUp<T>(request: () => Promise<T>): Promise<T> {
   const startedMs = performance.now();
   for (;;) {
     try {
-      return await ask();
+      return await request();
     } catch (error) {
       const isBehind = error instanceof StaleError && error.code === "ROLLED_BACK";
       if (!isBehind || performance.now() - startedMs > lagMs) throw error;
@@ -84,7 +86,10 @@ export async function whenCaughtUp<T>(ask: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Two certified heads contradict each other: more than f writers lie. `evidence` convicts those that signed both. */
+/**
+ * Two certified heads contradict each other, so more than f writers are Byzantine. `evidence` convicts those that
+ * signed both.
+ */
 export class ForkError extends Error {
   override readonly name = "ForkError";
   readonly code = "FORK";
@@ -112,7 +117,9 @@ export function pastEpochError(height: number, epoch: number): StaleError {
   );
 }
 
-/** Stores the mark of one network in a file that is replaced atomically and synced. */
+/**
+ * Stores the mark of one network in the file `GROUP.json` below `directory`, which is replaced atomically and synced.
+ */
 export class MarkFile implements MarkStore {
   readonly path: string;
 
@@ -122,13 +129,13 @@ export class MarkFile implements MarkStore {
 
   /** Throws MARK_MALFORMED if the file exists but cannot be parsed. Ignoring it would allow a rollback. */
   async read(): Promise<HighWaterMark | undefined> {
-    const written = await readFile(this.path, "utf8").catch((error: NodeJS.ErrnoException) => {
+    const text = await readFile(this.path, "utf8").catch((error: NodeJS.ErrnoException) => {
       if (error.code === "ENOENT") return undefined;
       throw error;
     });
-    if (written === undefined) return undefined;
+    if (text === undefined) return undefined;
     try {
-      const mark = v.parse(markSchema, JSON.parse(written));
+      const mark = v.parse(markSchema, JSON.parse(text));
       const logRoot = fromBase64(mark.logRoot);
       if (logRoot?.length === 32) return { ...mark, logRoot };
     } catch {
@@ -141,8 +148,8 @@ export class MarkFile implements MarkStore {
   /** The mark is durable when the promise resolves. */
   async write({ logRoot, ...mark }: HighWaterMark): Promise<void> {
     await mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
-    const written = { version: 1, ...mark, logRoot: toBase64(logRoot) };
-    await writeDurably(this.path, `${JSON.stringify(written)}\n`);
+    const json = { version: 1, ...mark, logRoot: toBase64(logRoot) };
+    await writeDurably(this.path, `${JSON.stringify(json)}\n`);
   }
 }
 
@@ -160,22 +167,22 @@ export function markOf(head: VerifiedHead): HighWaterMark {
 }
 
 /**
- * Checks that a head extends the newest one seen before. `hashes` fetches a consistency proof (RFC 6962 §2.1.2) from
- * the older log size to the newer. Fault: UNPROVEN if the proof does not show that the older log is a prefix of the
- * newer. Throws {@link StaleError}, {@link ForkError}.
+ * Checks that a head extends the newest one seen before. `fetchProof` fetches a consistency proof (RFC 6962 §2.1.2)
+ * from the older log size to the newer. Fault: UNPROVEN if the proof does not show that the older transparency log is a
+ * prefix of the newer. Throws {@link StaleError}, {@link ForkError}.
  */
 export async function compareWithMark(
   trust: Trust,
   { mark, head }: { readonly mark: HighWaterMark; readonly head: VerifiedHead },
-  hashes: (from: number, to: number) => Promise<readonly Uint8Array[]>,
+  fetchProof: (from: number, to: number) => Promise<readonly Uint8Array[]>,
 ): Promise<Result<void>> {
   const refounding = refoundingAfter(trust, mark);
   if (refounding !== undefined) throw refounding;
-  const [shown, seen] = [epochOfNote(head.note, trust), epochOfNote(mark.note, trust)];
-  if (shown < seen)
+  const [headEpoch, markEpoch] = [epochOfNote(head.note, trust), epochOfNote(mark.note, trust)];
+  if (headEpoch < markEpoch)
     throw new StaleError(
       "ROLLED_BACK",
-      `the newest state that the servers show is from epoch ${shown}, but this client has seen epoch ${seen}: they lag behind, or an old committee signed it`,
+      `the newest state that the servers show is from epoch ${headEpoch}, but this client has seen epoch ${markEpoch}: they lag behind, or an old committee signed it`,
     );
   if (head.logSize < mark.logSize)
     throw new StaleError(
@@ -191,7 +198,8 @@ export async function compareWithMark(
   }
   const older = { size: mark.logSize, root: mark.logRoot };
   const newer = { size: head.logSize, root: head.logRoot };
-  if (verifyConsistency(older, newer, await hashes(older.size, newer.size))) return ok(undefined);
+  if (verifyConsistency(older, newer, await fetchProof(older.size, newer.size)))
+    return ok(undefined);
   return fail(
     "UNPROVEN",
     `no proof that the log of ${newer.size} leaves extends the log of ${older.size} leaves that this client has seen`,
@@ -201,24 +209,25 @@ export async function compareWithMark(
 /** Returns an error if the network was refounded from a point before the mark: what followed is lost. */
 function refoundingAfter(trust: Trust, mark: HighWaterMark): StaleError | undefined {
   const { network } = trust;
-  const seen = epochOfNote(mark.note, trust);
-  const anew = lineageOf(network).find(({ group, epoch, parent }) => {
-    // A group that split off counts its epochs anew.
-    const isLater = group === network.group && epoch > seen && parent?.at.refounded !== undefined;
+  const markEpoch = epochOfNote(mark.note, trust);
+  const refounded = lineageOf(network).find(({ group, epoch, parent }) => {
+    // A group that split off restarts its epoch numbers.
+    const isLater =
+      group === network.group && epoch > markEpoch && parent?.at.refounded !== undefined;
     return isLater && mark.logSize > parent.at.size;
   });
-  if (anew === undefined) return undefined;
+  if (refounded === undefined) return undefined;
   return new StaleError(
     "REFOUNDED",
-    `the committee of epoch ${anew.epoch - 1} was lost, and ${anew.parent?.at.refounded?.signers.length} administrators refounded the network from leaf ${anew.parent?.at.size}; this client has seen leaf ${mark.logSize}, height ${mark.height}: everything published in between is lost. To continue: smalti epoch accept`,
+    `the committee of epoch ${refounded.epoch - 1} was lost, and ${refounded.parent?.at.refounded?.signers.length} administrators refounded the network from leaf ${refounded.parent?.at.size}; this client has seen leaf ${mark.logSize}, height ${mark.height}: everything published in between is lost. To continue: smalti epoch accept`,
   );
 }
 
 /** Epoch of a checkpoint; −1 if it is of the group from which this one split off, which counts its own epochs. */
 function epochOfNote(note: string, { network }: Trust): number {
-  const read = readNote(note);
-  if (!read.ok) return 0;
-  const { origin, epoch } = read.value.checkpoint;
+  const parsed = readNote(note);
+  if (!parsed.ok) return 0;
+  const { origin, epoch } = parsed.value.checkpoint;
   return origin === network.origin ? epoch : -1;
 }
 
@@ -227,23 +236,26 @@ function contradictions({ network }: Trust, older: string, newer: string): reado
   const [first, second] = [readNote(older), readNote(newer)];
   if (!first.ok || !second.ok) return [];
   const { size, epoch } = second.value.checkpoint;
-  const of = epochOf(network, epoch);
+  const epochNetwork = epochOf(network, epoch);
   // Only signatures of one committee can contradict each other.
-  if (of === undefined || first.value.checkpoint.epoch !== epoch) return [];
-  const signed = (by: typeof first.value, name: string) => {
-    const line = by.lines.find((one) => one.name === name);
-    return line && { root: by.checkpoint.root, timeS: line.timeS, signature: line.signature };
+  if (epochNetwork === undefined || first.value.checkpoint.epoch !== epoch) return [];
+  const cosignature = (note: typeof first.value, name: string) => {
+    const line = note.lines.find((candidate) => candidate.name === name);
+    return line && { root: note.checkpoint.root, timeS: line.timeS, signature: line.signature };
   };
-  return of.cosigners.flatMap(({ name }, i) => {
-    const [one, other] = [signed(first.value, name), signed(second.value, name)];
-    if (one === undefined || other === undefined) return [];
+  return epochNetwork.cosigners.flatMap(({ name }, i) => {
+    const [olderSignature, newerSignature] = [
+      cosignature(first.value, name),
+      cosignature(second.value, name),
+    ];
+    if (olderSignature === undefined || newerSignature === undefined) return [];
     const evidence = {
       kind: "contradicting-checkpoint",
       author: Author(i),
       size,
-      first: one,
-      second: other,
+      first: olderSignature,
+      second: newerSignature,
     } as const;
-    return [encodeEvidence(of, evidence)];
+    return [encodeEvidence(epochNetwork, evidence)];
   });
 }

@@ -29,31 +29,33 @@ import {
 import { askBulk, askBytes, askFields, askMany, InOrder } from "../../../shared/http/index.ts";
 import { verifyAcrossEpochs } from "./epoch-trust.ts";
 
-/** Fetches from one server the proof of the state at a height and the directory nodes on the way to a path. */
-async function stateProofFrom(
+/** Fetches from one server the proof of the state at a height, and the directory nodes along a path. */
+async function fetchStateProof(
   server: string,
   trust: Trust,
-  about: { readonly height: number; readonly path: readonly string[] },
+  target: { readonly height: number; readonly path: readonly string[] },
 ): Promise<StateProof | undefined> {
-  const json = await askFields(`${server}/.smalti/head?height=${about.height}`);
-  const head = await verifyAcrossEpochs(trust, server, () => verifyHead(trust, json, about.height));
+  const json = await askFields(`${server}/.smalti/head?height=${target.height}`);
+  const head = await verifyAcrossEpochs(trust, server, () =>
+    verifyHead(trust, json, target.height),
+  );
   if (!head.ok) return undefined;
-  const bytesOf = (text: unknown): Uint8Array => fromBase64(String(text)) ?? new Uint8Array(0);
+  const decode = (text: unknown): Uint8Array => fromBase64(String(text)) ?? new Uint8Array(0);
   const proof: StateProof = {
     note: String(json["checkpoint"]),
     leafIndex: Number(json["leafIndex"]),
-    leaf: bytesOf(json["leaf"]),
-    hashes: (json["proof"] as unknown[]).map(bytesOf),
-    body: bytesOf(json["body"]),
+    leaf: decode(json["leaf"]),
+    hashes: (json["proof"] as unknown[]).map(decode),
+    body: decode(json["body"]),
     nodes: [],
   };
   const body = decodeStateBody(proof.body);
   if (!body.ok) return undefined;
-  return { ...proof, nodes: await nodesTo(server, body.value.trees, about.path) };
+  return { ...proof, nodes: await fetchPathNodes(server, body.value.trees, target.path) };
 }
 
 /** Fetches the directory nodes from the root to a path. Throws {@link MissingNodeError} if the server lacks one. */
-async function nodesTo(
+async function fetchPathNodes(
   server: string,
   trees: Digest | undefined,
   path: readonly string[],
@@ -80,14 +82,14 @@ function missingNode(work: () => void): MissingNodeError | undefined {
   }
 }
 
-/** Result of comparing an answer with what the writers certified. */
+/** Result of comparing a signed response with what the writers certified. */
 export type Checked =
   | { readonly kind: "right" }
   /** `evidence` is the portable proof. */
   | { readonly kind: "wrong"; readonly evidence: Uint8Array; readonly detail: string }
   | { readonly kind: "unknown"; readonly detail: string };
 
-/** Checks a signed answer against the certified state of its height. Any of `servers` can supply that state. */
+/** Checks a signed response against the certified state of its height. Any of `servers` can supply that state. */
 export async function checkReceipt(
   trust: Trust,
   servers: readonly string[],
@@ -96,63 +98,64 @@ export async function checkReceipt(
   const path = filePathOf(receipt.claim.path);
   if (path === undefined)
     return { kind: "unknown", detail: "hosts sign no receipts for such requests" };
-  const about = { height: receipt.claim.height, path };
+  const target = { height: receipt.claim.height, path };
   const { answers } = await askMany({
     choice: new InOrder(servers),
     ask: async (server) => {
-      const proof = await stateProofFrom(server, trust, about);
-      if (proof !== undefined && provenEntry(proof, about, trust).ok) return proof;
+      const proof = await fetchStateProof(server, trust, target);
+      if (proof !== undefined && provenEntry(proof, target, trust).ok) return proof;
       throw new CodedError("WRONG_ANSWER", "this is no proof of that state");
     },
   });
   const [proof] = answers.values();
   if (proof === undefined)
-    return { kind: "unknown", detail: `no server proves the state at height ${about.height}` };
+    return { kind: "unknown", detail: `no server proves the state at height ${target.height}` };
   const evidence = encodeEvidence(trust.network, { kind: "wrong-answer", receipt, proof });
   const verdict = judge(evidence, { network: trust.network, verifier: trust.verifier });
   if (verdict.ok) return { kind: "wrong", evidence, detail: verdict.value.detail };
-  // The proof was complete above, but judges leave out the nodes that earlier releases cannot read.
+  // The proof was complete above, but the evidence verifier ignores nodes that earlier releases cannot read.
   if (verdict.error.code === "INCOMPLETE_PROOF")
     return {
       kind: "unknown",
       detail:
         "this receipt proves nothing: a directory on the way contains a name that begins with a byte order mark; ask the publisher to remove that entry (smalti publish --delete), then get a new receipt",
     };
-  // Any other fault says that the receipt itself is malformed, and nothing about the answer.
+  // Any other fault means that the receipt itself is malformed, and implies nothing about the response.
   return verdict.error.code === "NOT_PROVEN"
     ? { kind: "right" }
     : { kind: "unknown", detail: verdict.error.detail };
 }
 
 /** Time in which servers must prove the convictions that they report, milliseconds. */
-const proofMs = 2000;
+const evidenceTimeoutMs = 2000;
 
 /**
- * Returns the convicted servers and what they did. Servers report convictions; each report is verified. All informers
- * are asked at once, and none for longer than `withinMs`: one that withholds its evidence delays nobody else's.
+ * Returns the convicted servers and their offences. Servers report convictions in their heads, and each report is
+ * verified. All reporters are queried at once, for at most `withinMs`, so one that withholds its evidence does not
+ * delay the others.
  */
 export async function convictedAmong(
   trust: Trust,
   heads: ReadonlyMap<string, unknown>,
-  withinMs = proofMs,
+  withinMs = evidenceTimeoutMs,
 ): Promise<ReadonlyMap<string, string>> {
   const endMs = performance.now() + withinMs;
   const serverOf = serversByKey(trust, heads);
   const convicted = new Map<string, string>();
-  const checkReports = async (informer: string, head: unknown): Promise<void> => {
-    for (const [key, evidence] of accusations(head)) {
+  const checkReports = async (reporter: string, head: unknown): Promise<void> => {
+    for (const [key, evidence] of reportedConvictions(head)) {
       const server = serverOf.get(key);
       const deadlineMs = endMs - performance.now();
       if (server === undefined || convicted.has(server) || deadlineMs <= 0) continue;
-      const url = `${informer}/.smalti/evidence/${evidence}`;
+      const url = `${reporter}/.smalti/evidence/${evidence}`;
       const wire = await askBytes(url, limits.evidenceBytesMax, { deadlineMs }).catch(
         () => undefined,
       );
-      const detail = wire && provenBy(wire, trust, key);
+      const detail = wire && provenOffence(wire, trust, key);
       if (detail !== undefined) convicted.set(server, detail);
     }
   };
-  await Promise.all([...heads].map(([informer, head]) => checkReports(informer, head)));
+  await Promise.all([...heads].map(([reporter, head]) => checkReports(reporter, head)));
   return convicted;
 }
 
@@ -165,15 +168,16 @@ function serversByKey(
   heads: ReadonlyMap<string, unknown>,
 ): ReadonlyMap<string, string> {
   const serverOf = new Map<string, string>();
-  const atWriters = new Map(
+  const writerKeysByUrl = new Map(
     network.writers.map(({ http, nodeKey }) => [http?.replace(/\/+$/, ""), nodeKey]),
   );
   for (const [server, head] of heads) {
     const key = fieldOf(head, "host");
-    if (isPublicKey(key) && !atWriters.has(server.replace(/\/+$/, ""))) serverOf.set(key, server);
+    if (isPublicKey(key) && !writerKeysByUrl.has(server.replace(/\/+$/, "")))
+      serverOf.set(key, server);
   }
   for (const server of heads.keys()) {
-    const key = atWriters.get(server.replace(/\/+$/, ""));
+    const key = writerKeysByUrl.get(server.replace(/\/+$/, ""));
     if (key !== undefined) serverOf.set(key, server);
   }
   return serverOf;
@@ -185,19 +189,19 @@ function fieldOf(json: unknown, name: string): unknown {
     : undefined;
 }
 
-/** The convictions that a server reports: the key of each culprit, with the digest of one proof. */
-function accusations(head: unknown): ReadonlyMap<PublicKey, Digest> {
-  const told = fieldOf(head, "convicted");
-  if (!Array.isArray(told)) return new Map();
-  const rows = told.slice(0, limits.committeeWritersMax).flatMap((item: unknown) => {
+/** The convictions that a server reports: the key of each offender, with the digest of one piece of evidence. */
+function reportedConvictions(head: unknown): ReadonlyMap<PublicKey, Digest> {
+  const reported = fieldOf(head, "convicted");
+  if (!Array.isArray(reported)) return new Map();
+  const rows = reported.slice(0, limits.committeeWritersMax).flatMap((item: unknown) => {
     const [key, evidence] = [fieldOf(item, "key"), fieldOf(item, "evidence")];
     return isPublicKey(key) && isDigest(evidence) ? [[key, evidence] as const] : [];
   });
   return new Map(rows);
 }
 
-/** Returns what a host did, if the evidence convicts it. */
-function provenBy(
+/** Returns the host's offence, if the evidence convicts it. */
+function provenOffence(
   wire: Uint8Array,
   { network, verifier }: Trust,
   key: PublicKey,

@@ -10,15 +10,15 @@ export interface SkipQuery {
   readonly trust: EpochTrust;
   /** The first leaf index of interest. */
   readonly from: number;
-  /** Takes each verified page. Several servers may deliver the same skips. */
+  /** Called with each verified page. Several servers may deliver the same skips. */
   readonly onPage: (skips: readonly ProvenSkip[]) => void | Promise<void>;
   readonly signal?: AbortSignal | undefined;
 }
 
 /**
- * Asks all servers which parts of batches the network skipped, and verifies that the certified log records them. A
- * server can withhold skips but not invent any, so one honest server suffices. Returns how many servers responded to the
- * end. Throws only what `onPage` throws.
+ * Fetches from all servers the parts of batches that the network skipped, and verifies that the transparency log
+ * records them. A server can withhold skips but not invent any, so one honest server suffices. Returns how many servers
+ * delivered all their pages. Throws only what `onPage` throws.
  */
 export async function fetchSkips(servers: readonly string[], query: SkipQuery): Promise<number> {
   const completed = await Promise.all(servers.map((server) => fetchAllPages(server, query)));

@@ -6,7 +6,7 @@ const tileWidth = 256;
 const hashBytes = 32;
 
 /** The computation needs a tile that is not fetched yet. */
-class TileWanted extends Error {
+class MissingTileError extends Error {
   readonly path: string;
   constructor(path: string) {
     super(path);
@@ -40,15 +40,15 @@ export async function consistencyFromTiles(
     const suffix = complete >= tileWidth ? "" : `.p/${complete}`;
     const path = `${tileLevel}/${indexPath(tile)}${suffix}`;
     const bytes = tiles.get(path);
-    if (bytes === undefined) throw new TileWanted(path);
-    const at = (first % tileWidth) * hashBytes;
-    return subtree(bytes.subarray(at, at + width * hashBytes));
+    if (bytes === undefined) throw new MissingTileError(path);
+    const offset = (first % tileWidth) * hashBytes;
+    return subtreeRoot(bytes.subarray(offset, offset + width * hashBytes));
   };
   for (;;) {
     try {
       return consistencyProof(from, to, read);
     } catch (error) {
-      if (!(error instanceof TileWanted)) throw error;
+      if (!(error instanceof MissingTileError)) throw error;
       const url = `${server}/.smalti/tile/${error.path}`;
       const tile = await askBytes(url, tileWidth * hashBytes, options);
       const width = Number(/\.p\/(\d+)$/.exec(error.path)?.[1] ?? tileWidth);
@@ -60,8 +60,8 @@ export async function consistencyFromTiles(
 }
 
 /** Root over 2^k consecutive hashes. */
-function subtree(hashes: Uint8Array): Uint8Array {
+function subtreeRoot(hashes: Uint8Array): Uint8Array {
   if (hashes.length <= hashBytes) return hashes;
   const half = hashes.length / 2;
-  return nodeHash(subtree(hashes.subarray(0, half)), subtree(hashes.subarray(half)));
+  return nodeHash(subtreeRoot(hashes.subarray(0, half)), subtreeRoot(hashes.subarray(half)));
 }

@@ -4,18 +4,18 @@ import type { Digest } from "../../../../core/base/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
 import { readAgreed } from "./clock-reading.ts";
 
-/** A clock that is this wrong counts as right, milliseconds. */
+/** Clock offset in milliseconds up to which the local clock counts as correct. */
 const toleratedMs = 5000;
-/** How long the clock of this machine counts as right after it was compared, and after nobody could tell, milliseconds. */
-const trustedMs = { compared: 3_600_000, unknown: 600_000 };
+/** Milliseconds until the next comparison: after a successful one, and after one without a result. */
+const validityMs = { compared: 3_600_000, unknown: 600_000 };
 
 /** When the clock of this machine was last compared with those of the writers. */
-interface Compared {
+interface Comparison {
   readonly atMs: number;
   readonly isRight: boolean;
 }
 
-/** Remembers in a file that the clock of this machine was compared, so that not every command asks. */
+/** Records in a file when the local clock was compared, so that not every command queries the writers. */
 export class ClockFile {
   readonly #path: string;
 
@@ -24,37 +24,37 @@ export class ClockFile {
   }
 
   /** Returns `undefined` for a missing or damaged file: the clocks are compared again. */
-  async read(): Promise<Compared | undefined> {
+  async read(): Promise<Comparison | undefined> {
     const text = await readFile(this.#path, "utf8").catch(() => "");
-    const [, atMs, how] = /^(\d{1,15}) (right|unknown)\n$/.exec(text) ?? [];
-    return atMs === undefined ? undefined : { atMs: Number(atMs), isRight: how === "right" };
+    const [, atMs, result] = /^(\d{1,15}) (right|unknown)\n$/.exec(text) ?? [];
+    return atMs === undefined ? undefined : { atMs: Number(atMs), isRight: result === "right" };
   }
 
-  async write({ atMs, isRight }: Compared): Promise<void> {
+  async write({ atMs, isRight }: Comparison): Promise<void> {
     await mkdir(dirname(this.#path), { recursive: true, mode: 0o700 }).catch(() => undefined);
     const text = `${atMs} ${isRight ? "right" : "unknown"}\n`;
     await writeFile(this.#path, text, { mode: 0o600 }).catch(() => undefined);
   }
 }
 
-interface Offset extends Compared {
-  /** Time since this process began; `undefined` if another process compared. */
+interface Offset extends Comparison {
+  /** Time since this process started; `undefined` if another process made the comparison. */
   readonly upMs: number | undefined;
   readonly aheadMs: number;
 }
 
 /**
- * Tells the time by the clocks of the writers, of which f may lie. It asks them once an hour. While too few answer, it is
- * the clock of this machine.
+ * A clock that follows the writers' clocks, of which f may be Byzantine. It queries them once an hour. While too few
+ * respond, it uses the local clock.
  */
 export class WritersClock {
   readonly #trust: Trust;
   readonly #file: ClockFile | undefined;
   readonly #onWrong: (aheadMs: number) => void;
-  #compared: Offset | undefined;
-  #asking: Promise<number> | undefined;
+  #lastComparison: Offset | undefined;
+  #pendingRead: Promise<number> | undefined;
 
-  /** `onWrong` is told by how much the writers are ahead of a wrong clock of this machine. */
+  /** `onWrong` is called if the local clock is wrong, with how far the writers are ahead of it. */
   constructor(
     trust: Trust,
     { file, onWrong = () => undefined }: { file?: ClockFile; onWrong?: (aheadMs: number) => void },
@@ -64,42 +64,42 @@ export class WritersClock {
     this.#onWrong = onWrong;
   }
 
-  /** POSIX milliseconds. All who ask while the clocks are compared wait for the same answers. */
+  /** POSIX milliseconds. Concurrent calls share one comparison. */
   nowMs(): Promise<number> {
-    this.#asking ??= this.#ask().finally(() => {
-      this.#asking = undefined;
+    this.#pendingRead ??= this.#read().finally(() => {
+      this.#pendingRead = undefined;
     });
-    return this.#asking;
+    return this.#pendingRead;
   }
 
-  async #ask(): Promise<number> {
-    const known = this.#compared ?? (await this.#remembered());
-    if (known !== undefined && isRecent(known) && !wasSet(known)) return Date.now() + known.aheadMs;
+  async #read(): Promise<number> {
+    const last = this.#lastComparison ?? (await this.#loadSaved());
+    if (last !== undefined && isRecent(last) && !wasSet(last)) return Date.now() + last.aheadMs;
     const agreed = await readAgreed(this.#trust);
     const isRight =
       agreed !== undefined && agreed.fromMs < toleratedMs && agreed.toMs > -toleratedMs;
     const aheadMs = agreed === undefined || isRight ? 0 : (agreed.fromMs + agreed.toMs) / 2;
     const [atMs, upMs] = [Date.now(), performance.now()];
-    this.#compared = { atMs, upMs, isRight: agreed !== undefined, aheadMs };
-    if (aheadMs === 0) await this.#file?.write(this.#compared);
+    this.#lastComparison = { atMs, upMs, isRight: agreed !== undefined, aheadMs };
+    if (aheadMs === 0) await this.#file?.write(this.#lastComparison);
     else this.#onWrong(aheadMs);
     return Date.now() + aheadMs;
   }
 
-  async #remembered(): Promise<Offset | undefined> {
-    const found = await this.#file?.read();
-    return found && { ...found, upMs: undefined, aheadMs: 0 };
+  async #loadSaved(): Promise<Offset | undefined> {
+    const saved = await this.#file?.read();
+    return saved && { ...saved, upMs: undefined, aheadMs: 0 };
   }
 }
 
-/** Whether somebody set the clock of this machine after it was compared. */
+/** Whether the local clock has been set since the comparison. */
 function wasSet({ atMs, upMs }: Offset): boolean {
   if (upMs === undefined) return false;
   return Math.abs(Date.now() - atMs - (performance.now() - upMs)) > toleratedMs;
 }
 
-/** A clock that was set back since then is compared again. */
-function isRecent({ atMs, isRight }: Compared): boolean {
+/** Whether a comparison is still valid. It is not if the clock has been set back to before it. */
+function isRecent({ atMs, isRight }: Comparison): boolean {
   const agoMs = Date.now() - atMs;
-  return agoMs >= 0 && agoMs < (isRight ? trustedMs.compared : trustedMs.unknown);
+  return agoMs >= 0 && agoMs < (isRight ? validityMs.compared : validityMs.unknown);
 }

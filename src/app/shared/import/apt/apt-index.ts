@@ -9,18 +9,18 @@ import { fieldOf, linesOf, type Stanza, stanzasOf } from "./deb822.ts";
 /** Largest index in bytes, compressed or not. */
 export const indexBytesMax = 1024 * 1024 * 1024;
 
-/** Forms of an index, the cheapest to read first. */
+/** Compression suffixes of an index, the cheapest to read first. */
 export const forms = ["", ".gz", ".xz", ".zst", ".bz2", ".lzma"] as const;
 
-/** Returns the text of an index from the form that is cheapest to read. */
+/** Returns the text of an index, from the variant that is cheapest to decompress. */
 export async function textOf(files: readonly string[]): Promise<string> {
-  const formOf = (name: string): number =>
-    forms.findIndex((one) => one !== "" && name.endsWith(one));
-  const [file = ""] = files.toSorted((a, b) => formOf(a) - formOf(b));
-  return (await plain(file, await readFile(file))).toString();
+  const costOf = (name: string): number =>
+    forms.findIndex((suffix) => suffix !== "" && name.endsWith(suffix));
+  const [file = ""] = files.toSorted((a, b) => costOf(a) - costOf(b));
+  return (await decompress(file, await readFile(file))).toString();
 }
 
-async function plain(name: string, bytes: Buffer): Promise<Buffer> {
+async function decompress(name: string, bytes: Buffer): Promise<Buffer> {
   if (name.endsWith(".gz")) return promisify(gunzip)(bytes, { maxOutputLength: indexBytesMax });
   if (name.endsWith(".xz")) return run("xz", ["-dc"], { input: bytes });
   if (name.endsWith(".lzma")) return run("xz", ["--format=lzma", "-dc"], { input: bytes });
@@ -34,40 +34,40 @@ export interface Named {
   readonly path: string;
   /** The path as the index spells it, which is how apt requests the file. */
   readonly spelled: string;
-  /** Empty without a hash that can be checked. */
+  /** Empty if the index has no hash that can be checked. */
   readonly expected: Expected;
 }
 
 /** Yields the files that an index of binary or source packages names. */
 export function* filesIn(kind: "Packages" | "Sources", text: string): Generator<Named> {
-  for (const about of stanzasOf(text)) {
-    if (kind === "Sources") yield* sourceFilesOf(about);
-    else yield packageOf(about);
+  for (const stanza of stanzasOf(text)) {
+    if (kind === "Sources") yield* sourcePackageFiles(stanza);
+    else yield binaryPackageFile(stanza);
   }
 }
 
-function packageOf(about: Stanza): Named {
-  const spelled = fieldOf(about, "Filename") ?? "";
-  const size = fieldOf(about, "Size") ?? "";
-  const known = hashes.flatMap(({ field, name, digits }) => {
-    const hash = fieldOf(about, field) ?? "";
+function binaryPackageFile(stanza: Stanza): Named {
+  const spelled = fieldOf(stanza, "Filename") ?? "";
+  const size = fieldOf(stanza, "Size") ?? "";
+  const validHashes = hashes.flatMap(({ field, name, digits }) => {
+    const hash = fieldOf(stanza, field) ?? "";
     return hash.length === digits && /^[0-9a-f]+$/i.test(hash) ? [[name, hash]] : [];
   });
-  if (known.length === 0) return { path: pathIn(spelled), spelled, expected: {} };
+  if (validHashes.length === 0) return { path: pathIn(spelled), spelled, expected: {} };
   const expected = {
-    ...Object.fromEntries(known),
+    ...Object.fromEntries(validHashes),
     ...(isSize(size) ? { size: Number(size) } : {}),
   };
   return { path: pathIn(spelled), spelled, expected };
 }
 
-function sourceFilesOf(about: Stanza): readonly Named[] {
-  const directory = fieldOf(about, "Directory") ?? "";
+function sourcePackageFiles(stanza: Stanza): readonly Named[] {
+  const directory = fieldOf(stanza, "Directory") ?? "";
   const sums = new Map<string, Expected>();
   // The field `Files` has MD5 sums. It tells which files no other field names.
-  for (const line of linesOf(about, "Files")) sums.set(line.split(/\s+/)[2] ?? "", {});
+  for (const line of linesOf(stanza, "Files")) sums.set(line.split(/\s+/)[2] ?? "", {});
   for (const { name: algorithm, digits } of hashes)
-    for (const line of linesOf(about, `Checksums-${algorithm}`)) {
+    for (const line of linesOf(stanza, `Checksums-${algorithm}`)) {
       const sum = sumOf(line, digits);
       if (sum === undefined) continue;
       const { name, size, hash } = sum;

@@ -6,6 +6,6 @@ export interface AptOptions {
   readonly components: readonly string[];
   /** Empty: all architectures of the suite. `source` stands for source packages. */
   readonly architectures: readonly string[];
-  /** Keys of which one must have signed the suite's Release file. Without it, signatures are not checked. */
+  /** Keyring with the keys of which one must have signed the Release file. Without it, signatures are not checked. */
   readonly keyring?: string;
 }

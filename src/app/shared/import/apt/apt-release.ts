@@ -10,7 +10,7 @@ export const hashes = [
   { field: "SHA1", name: "sha1", digits: 40 },
 ] as const;
 
-/** Components of a suite. Debian has four. Each index is compared with all of them. */
+/** Maximum number of components in a suite; Debian has four. Each index is compared with all of them. */
 const componentsMax = 1000;
 
 /** An index that a Release file names, relative to its directory. */
@@ -22,7 +22,7 @@ export interface Index {
   readonly architecture?: string | undefined;
 }
 
-/** What a Release file says about its suite. */
+/** A parsed Release file. */
 export interface Release {
   readonly indices: readonly Index[];
   readonly components: ReadonlySet<string>;
@@ -31,47 +31,53 @@ export interface Release {
   readonly isByHash: boolean;
 }
 
-/** Parses the text of a Release file. `where` names it in errors. Throws {@link SourceError}. */
-export function readRelease(text: string, where: string, progress: Progress): Release {
+/** Parses the text of a Release file. `location` names it in errors. Throws {@link SourceError}. */
+export function readRelease(text: string, location: string, progress: Progress): Release {
   const [release = new Map()] = stanzasOf(text);
   const declared = wordsOf(release, "Components");
   if (declared.length > componentsMax)
-    throw new SourceError(`${where} has more than ${componentsMax} components`);
-  const indices = indicesIn(release, declared, where);
-  tellRefusals(release, where, progress);
+    throw new SourceError(`${location} has more than ${componentsMax} components`);
+  const indices = indicesIn(release, declared, location);
+  warnIfAptRejects(release, location, progress);
   const packages = indices.filter(({ name }) => kindOf(name) !== undefined);
   const components = new Set(packages.flatMap(({ component }) => component ?? []));
-  for (const one of declared) if (!components.has(bare(one))) components.add(one);
+  for (const component of declared)
+    if (!components.has(stripPrefix(component))) components.add(component);
   const architectures = new Set(packages.flatMap(({ architecture }) => architecture ?? []));
-  for (const one of wordsOf(release, "Architectures")) architectures.add(one);
+  for (const architecture of wordsOf(release, "Architectures")) architectures.add(architecture);
   const isByHash = /^(yes|true|with|on|enable|1)$/i.test(fieldOf(release, "Acquire-By-Hash") ?? "");
   return { indices, components, architectures, isByHash };
 }
 
-function indicesIn(release: Stanza, declared: readonly string[], where: string): readonly Index[] {
-  const sums = sumsIn(release, where);
+function indicesIn(
+  release: Stanza,
+  declared: readonly string[],
+  location: string,
+): readonly Index[] {
+  const sums = sumsIn(release, location);
   if (sums.size === 0)
     throw new SourceError(
       fieldOf(release, "MD5Sum") === undefined
-        ? `${where} is not a Release file: it names no indices (is it a login or error page?)`
-        : `${where} names its indices by MD5 only, which is too weak to check them. Import this archive with the kind http or rsync`,
+        ? `${location} is not a Release file: it names no indices (is it a login or error page?)`
+        : `${location} names its indices by MD5 only, which is too weak to check them. Import this archive with the kind http or rsync`,
     );
   return [...sums].map(([name, expected]) => ({
-    ...{ name, expected },
+    name,
+    expected,
     component: componentIn(name, declared),
     architecture: architectureIn(name),
   }));
 }
 
 /** Merges the hash lists of a Release file, which may name different files. */
-function sumsIn(release: Stanza, where: string): ReadonlyMap<string, Expected> {
+function sumsIn(release: Stanza, location: string): ReadonlyMap<string, Expected> {
   const sums = new Map<string, Expected>();
   for (const { field, name, digits } of hashes) {
     for (const line of linesOf(release, field)) {
       const sum = sumOf(line, digits);
       if (sum === undefined)
         throw new SourceError(
-          `${where}: ${field} has the line ${JSON.stringify(line.slice(0, 200))}; expected a hash, a size and a name`,
+          `${location}: ${field} has the line ${JSON.stringify(line.slice(0, 200))}; expected a hash, a size and a name`,
         );
       const path = pathIn(sum.name);
       sums.set(path, { ...sums.get(path), size: sum.size, [name]: sum.hash });
@@ -113,36 +119,38 @@ export function pathIn(path: string): string {
   return names.join("/");
 }
 
-/** Reports why apt will refuse the imported suite. The user of the import cannot change it. */
-function tellRefusals(release: Stanza, where: string, { onNote }: Progress): void {
+/** Warns of reasons why apt will reject the imported suite. The importing user cannot fix them. */
+function warnIfAptRejects(release: Stanza, location: string, { onNote }: Progress): void {
   const [date, until] = [fieldOf(release, "Date"), fieldOf(release, "Valid-Until")];
   if (until !== undefined && !(Date.parse(until) > Date.now()))
     onNote?.(
-      `${where} has expired (Valid-Until: ${JSON.stringify(until)}). apt refuses it, unless its users set Check-Valid-Until=no`,
+      `${location} has expired (Valid-Until: ${JSON.stringify(until)}). apt refuses it, unless its users set Check-Valid-Until=no`,
     );
   if (date !== undefined && Date.parse(date) > Date.now() + futureMs)
     onNote?.(
-      `${where} is not valid yet (Date: ${JSON.stringify(date)}). apt refuses it until then`,
+      `${location} is not valid yet (Date: ${JSON.stringify(date)}). apt refuses it until then`,
     );
   if (fieldOf(release, "SHA256") === undefined && fieldOf(release, "SHA512") === undefined)
-    onNote?.(`${where} has no SHA-256, without which apt refuses it`);
+    onNote?.(`${location} has no SHA-256, without which apt refuses it`);
 }
 
 /** Milliseconds by which the clock of an archive may be ahead, as for apt (`Acquire::Max-FutureTime`). */
 const futureMs = 10_000;
 
 /** A component without the directory that old security archives put before it, as in `updates/main`. */
-const bare = (component: string): string => component.replace(/^.*\//, "");
+const stripPrefix = (component: string): string => component.replace(/^.*\//, "");
 
-/** Returns the component of an index: the declared one that starts its path, else what is before `binary-…`. */
+/** Returns the component of an index: the declared one that starts its path, or else the part before `binary-…`. */
 function componentIn(name: string, declared: readonly string[]): string | undefined {
-  const found = [...declared, ...declared.map(bare)].find((one) => name.startsWith(`${one}/`));
+  const found = [...declared, ...declared.map(stripPrefix)].find((component) =>
+    name.startsWith(`${component}/`),
+  );
   return found ?? /^(.+?)\/(?:debian-installer\/)?(?:binary-[^/]+|source)\//.exec(name)?.[1];
 }
 
-/** Whether a user's name for a component or architecture means one of the archive. */
-const isSame = (asked: string, known: string): boolean =>
-  asked === known || bare(asked) === known || asked === bare(known);
+/** Whether the user's name for a component or architecture matches the archive's. */
+const isSame = (requested: string, known: string): boolean =>
+  requested === known || stripPrefix(requested) === known || requested === stripPrefix(known);
 
 /** Returns the architecture of an index, `source` for source packages. */
 function architectureIn(name: string): string | undefined {
@@ -153,7 +161,7 @@ function architectureIn(name: string): string | undefined {
   return binary ?? source ?? other;
 }
 
-/** Name of an index without the ending of its compression. */
+/** Name of an index without its compression suffix. */
 export const stemOf = (name: string): string => name.replace(/\.(gz|xz|bz2|lzma|zst)$/, "");
 
 /** Whether an index names binary or source packages; `undefined` for other indices. */
@@ -162,15 +170,15 @@ export function kindOf(name: string): "Packages" | "Sources" | undefined {
   return last === "Packages" || last === "Sources" ? last : undefined;
 }
 
-type Choice = Pick<AptOptions, "components" | "architectures">;
+type Selection = Pick<AptOptions, "components" | "architectures">;
 
-/** Whether a user wants an index. Those of no component or of no architecture are always wanted. */
+/** Whether the user selected an index. Indices without a component or architecture are never excluded by it. */
 export function isChosen(
   { component, architecture }: Index,
-  { components, architectures }: Choice,
+  { components, architectures }: Selection,
 ): boolean {
   if (component !== undefined && components.length > 0)
-    if (!components.some((one) => isSame(one, component))) return false;
+    if (!components.some((selected) => isSame(selected, component))) return false;
   // Clients of every architecture also need the packages for `all`.
   if (architecture === undefined || architecture === "all" || architectures.length === 0)
     return true;
@@ -183,40 +191,45 @@ export function isChosen(
  */
 export function checkChoice(
   releases: ReadonlyMap<string, Release>,
-  { components, architectures }: Choice,
+  { components, architectures }: Selection,
   { onNote }: Progress,
 ): void {
   if (releases.size === 0) return;
-  for (const [flag, wanted, of, its] of [
+  for (const [flag, selection, releaseField, indexField] of [
     ["--component", components, "components", "component"],
     ["--arch", architectures, "architectures", "architecture"],
   ] as const) {
     // Archives that name no index for `all` list such packages in those of every architecture.
-    for (const one of wanted.filter((name) => name !== "all")) {
+    for (const selected of selection.filter((name) => name !== "all")) {
       const all = [...releases];
-      if (!all.some(([, release]) => [...release[of]].some((known) => isSame(one, known))))
+      if (
+        !all.some(([, release]) =>
+          [...release[releaseField]].some((known) => isSame(selected, known)),
+        )
+      )
         throw new SourceError(
-          `${namesOf(all)}: there is no ${flag} ${one}; known: ${listOf(all.flatMap(([, release]) => [...release[of]]))}`,
+          `${suiteNames(all)}: there is no ${flag} ${selected}; known: ${formatNames(all.flatMap(([, release]) => [...release[releaseField]]))}`,
         );
-      const without = all.filter(([, { indices }]) =>
+      const emptySuites = all.filter(([, { indices }]) =>
         indices.every(
-          ({ name, [its]: known }) => kindOf(name) === undefined || !isSame(one, known ?? ""),
+          ({ name, [indexField]: known }) =>
+            kindOf(name) === undefined || !isSame(selected, known ?? ""),
         ),
       );
-      if (without.length > 0)
-        onNote?.(`${namesOf(without)}: no index of packages for ${flag} ${one}`);
+      if (emptySuites.length > 0)
+        onNote?.(`${suiteNames(emptySuites)}: no index of packages for ${flag} ${selected}`);
     }
   }
 }
 
-const namesOf = (suites: readonly (readonly [string, Release])[]): string =>
+const suiteNames = (suites: readonly (readonly [string, Release])[]): string =>
   suites.map(([suite]) => suite).join(", ");
 
-/** Names that an error lists. */
+/** Maximum number of names that an error lists. */
 const listedMax = 50;
 
-/** Lists names from the archive, without those that could not be typed. */
-function listOf(names: readonly string[]): string {
+/** Lists names from the archive, except those that could not be typed as an argument. */
+function formatNames(names: readonly string[]): string {
   const known = [...new Set(names)].filter((name) => /^[\w.+~/-]{1,64}$/.test(name)).sort();
   const more = known.length - listedMax;
   return `${known.slice(0, listedMax).join(", ") || "none"}${more > 0 ? ` and ${more} more` : ""}`;

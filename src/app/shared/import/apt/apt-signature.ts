@@ -8,8 +8,8 @@ export type Signed =
   | { readonly kind: "inline"; readonly file: string }
   | { readonly kind: "detached"; readonly file: string; readonly signature: string };
 
-/** Exit codes of gpgv for a bad signature, and for one that it cannot check. The status lines tell them apart. */
-const doubts = [1, 2];
+/** Exit codes of gpgv for a bad signature and for one that it cannot check. The status lines distinguish them. */
+const signatureExitCodes = [1, 2];
 
 /**
  * Returns the text of a Release file after checking its signatures with gpgv, by apt's rule: one good signature by a key
@@ -18,45 +18,49 @@ const doubts = [1, 2];
 export async function verifiedText(keyring: string, signed: Signed, work: string): Promise<string> {
   const keys = ["--keyring", await binaryKeyring(keyring, work)];
   const files = signed.kind === "inline" ? [signed.file] : [signed.signature, signed.file];
-  const status = await run("gpgv", [...keys, "--status-fd", "1", ...files], { fine: doubts });
-  const fault = faultIn(status.toString());
+  const status = await run("gpgv", [...keys, "--status-fd", "1", ...files], {
+    allowedExitCodes: signatureExitCodes,
+  });
+  const fault = findFault(status.toString());
   if (fault !== undefined)
     throw new SourceError(`gpgv with the keys in ${keyring}: ${fault}; nothing was imported`);
   if (signed.kind === "detached") return readFile(signed.file, "utf8");
-  // What gpgv prints is what was signed. Anything else in the file is not.
-  const text = await run("gpgv", [...keys, "--output", "-", signed.file], { fine: doubts });
+  // gpgv prints exactly the signed text. Anything else in the file is unsigned.
+  const text = await run("gpgv", [...keys, "--output", "-", signed.file], {
+    allowedExitCodes: signatureExitCodes,
+  });
   return text.toString();
 }
 
 /** Status lines of gpgv about a signature that does not count. Each names the key. */
 const faults = [
-  { line: /^\[GNUPG:\] (?:EXP|EXPKEY|REVKEY)SIG (\w+)/m, why: "has expired or was revoked" },
-  { line: /^\[GNUPG:\] NO_PUBKEY (\w+)/m, why: "is not in the keyring" },
+  { line: /^\[GNUPG:\] (?:EXP|EXPKEY|REVKEY)SIG (\w+)/m, reason: "has expired or was revoked" },
+  { line: /^\[GNUPG:\] NO_PUBKEY (\w+)/m, reason: "is not in the keyring" },
   // The eighth field is the hash function. SHA-256 is 8; MD5, SHA-1 and other old ones come before.
   {
     line: /^\[GNUPG:\] VALIDSIG (\w+)(?: \S+){6} [1-7] /m,
-    why: "signed a hash that apt distrusts",
+    reason: "signed a hash that apt distrusts",
   },
 ] as const;
 
 /** Returns why the signatures do not suffice, from the status lines of gpgv. */
-function faultIn(status: string): string | undefined {
+function findFault(status: string): string | undefined {
   if (/^\[GNUPG:\] ERROR proc_pkt\.plaintext /m.test(status))
     return "the Release file has a second text, which nobody checks";
   const [, forged] = /^\[GNUPG:\] BADSIG (\w+)/m.exec(status) ?? [];
   if (forged !== undefined) return `the signature by ${forged} does not fit the Release file`;
   const signatures = status.split(/^\[GNUPG:\] NEWSIG/m).slice(1);
-  const found = signatures.map(faultOf);
-  if (found.includes(undefined)) return undefined;
-  return found.length === 0
+  const faultsFound = signatures.map(signatureFault);
+  if (faultsFound.includes(undefined)) return undefined;
+  return faultsFound.length === 0
     ? "no signature was found (is it a login or error page?)"
-    : `no good signature: ${found.slice(0, 10).join("; ")}`;
+    : `no good signature: ${faultsFound.slice(0, 10).join("; ")}`;
 }
 
-function faultOf(signature: string): string | undefined {
-  for (const { line, why } of faults) {
+function signatureFault(signature: string): string | undefined {
+  for (const { line, reason } of faults) {
     const [, key] = line.exec(signature) ?? [];
-    if (key !== undefined) return `the key ${key} ${why}`;
+    if (key !== undefined) return `the key ${key} ${reason}`;
   }
   return /^\[GNUPG:\] GOODSIG /m.test(signature) ? undefined : "one cannot be checked";
 }

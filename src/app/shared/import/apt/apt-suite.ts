@@ -20,7 +20,7 @@ import { unverifiedText, verifiedText } from "./apt-signature.ts";
 const releaseBytesMax = 16 * 1024 * 1024;
 const releaseNames = ["InRelease", "Release", "Release.gpg"] as const;
 
-interface Archive extends AptOptions {
+interface SuiteContext extends AptOptions {
   readonly web: Web;
   readonly url: string;
   readonly staging: Staging;
@@ -30,21 +30,21 @@ interface Archive extends AptOptions {
 }
 
 /** Indices of content that is not imported. Clients that find them would request that content. */
-const leftOut = [
-  { names: /\.diff\/Index$/, why: "diffs between versions of an index are not imported" },
-  { names: /\/installer-[^/]+\//, why: "installer images are not imported" },
+const excludedIndices = [
+  { names: /\.diff\/Index$/, reason: "diffs between versions of an index are not imported" },
+  { names: /\/installer-[^/]+\//, reason: "installer images are not imported" },
 ] as const;
 
 /** Imports one suite, from its Release file down. Each file must match the hash in the file that names it. */
 export class Suite {
   readonly name: string;
-  readonly #use: Archive;
+  readonly #context: SuiteContext;
   /** Directory of the Release file, with a trailing slash: below `dists`, or anywhere in a flat archive. */
   readonly #dist: string;
 
-  constructor(use: Archive, name: string) {
+  constructor(context: SuiteContext, name: string) {
     this.name = name;
-    this.#use = use;
+    this.#context = context;
     this.#dist = this.isFlat ? name.replace(/^(\.?\/)+/, "") : `dists/${name}/`;
   }
 
@@ -54,23 +54,24 @@ export class Suite {
 
   /** Fetches and parses the Release file. Returns `undefined` for a flat archive without one. */
   async release(): Promise<Release | undefined> {
-    const { url, staging, keyring, progress } = this.#use;
-    for (const name of releaseNames) await this.#keep(this.#dist + name, { max: releaseBytesMax });
+    const { url, staging, keyring, progress } = this.#context;
+    for (const name of releaseNames)
+      await this.#fetchFile(this.#dist + name, { max: releaseBytesMax });
     const found = releaseNames.find((name) => staging.has(this.#dist + name));
-    const isNamed = found !== undefined && found !== "Release.gpg";
-    if (!isNamed && this.isFlat && keyring === undefined) return undefined;
-    if (!isNamed)
+    const hasRelease = found !== undefined && found !== "Release.gpg";
+    if (!hasRelease && this.isFlat && keyring === undefined) return undefined;
+    if (!hasRelease)
       throw new SourceError(`${url} has no suite ${this.name}: neither InRelease nor Release`);
     const file = staging.file(this.#dist + found);
     const text =
       keyring === undefined
         ? unverifiedText(await readFile(file, "utf8"))
-        : await this.#verified(keyring, file);
+        : await this.#verifyRelease(keyring, file);
     return readRelease(text, addressBelow(url, this.#dist + found), progress);
   }
 
-  #verified(keyring: string, file: string): Promise<string> {
-    const { staging, work } = this.#use;
+  #verifyRelease(keyring: string, file: string): Promise<string> {
+    const { staging, work } = this.#context;
     if (file.endsWith("/InRelease")) return verifiedText(keyring, { kind: "inline", file }, work);
     const signature = `${this.#dist}Release.gpg`;
     if (!staging.has(signature))
@@ -81,138 +82,153 @@ export class Suite {
     return verifiedText(keyring, signed, work);
   }
 
-  /** Imports the chosen indices and what they name. Returns the paths of indices that are named by their hash. */
+  /** Imports the selected indices and the packages that they list. Returns the `by-hash` paths of the indices. */
   async bring(release: Release | undefined): Promise<readonly string[]> {
     const byHash: string[] = [];
-    const absent: Absent = new Map();
-    const indices = release === undefined ? unnamed : this.#chosen(release, absent);
-    const wanted = new Map<string, Named>();
+    const skipped: SkippedIndices = new Map();
+    const indices =
+      release === undefined ? defaultFlatIndices : this.#selectIndices(release, skipped);
+    const packageFiles = new Map<string, Named>();
     let count = 0;
-    for (const group of formsOf(indices)) {
-      const kept = await this.#index(group, release?.isByHash === true ? byHash : undefined);
-      if (kept.length === 0 && release !== undefined) this.#tellMissing(group, absent);
-      if (await this.#read(kept, wanted)) count++;
+    for (const group of groupVariants(indices)) {
+      const fetched = await this.#fetchVariants(
+        group,
+        release?.isByHash === true ? byHash : undefined,
+      );
+      if (fetched.length === 0 && release !== undefined) this.#reportMissing(group, skipped);
+      if (await this.#collectPackages(fetched, packageFiles)) count++;
     }
     if (count === 0)
       throw new SourceError(
-        `${this.#use.url}: the suite ${this.name} has no Packages or Sources for the given --component and --arch`,
+        `${this.#context.url}: the suite ${this.name} has no Packages or Sources for the given --component and --arch`,
       );
-    this.#tell(absent);
-    await this.#pool(wanted);
+    this.#reportSkipped(skipped);
+    await this.#fetchPackages(packageFiles);
     return byHash;
   }
 
-  /** Adds the files that an index names to `wanted`. Returns whether it is an index of packages. */
-  async #read(forms: readonly string[], wanted: Map<string, Named>): Promise<boolean> {
-    const [path = ""] = forms;
+  /** Adds the files that an index lists to `packageFiles`. Returns whether it is an index of packages. */
+  async #collectPackages(
+    variants: readonly string[],
+    packageFiles: Map<string, Named>,
+  ): Promise<boolean> {
+    const [path = ""] = variants;
     const kind = kindOf(path);
     if (kind === undefined) return false;
-    const text = await textOf(forms.map((form) => this.#use.staging.file(form)));
-    for (const file of filesIn(kind, text)) this.#want(wanted, file, path);
+    const text = await textOf(variants.map((variant) => this.#context.staging.file(variant)));
+    for (const file of filesIn(kind, text)) this.#addPackage(packageFiles, file, path);
     return true;
   }
 
-  #keep(path: string, expected?: Expected, from = path): Promise<boolean> {
-    const { web, url, staging } = this.#use;
+  #fetchFile(path: string, expected?: Expected, from = path): Promise<boolean> {
+    const { web, url, staging } = this.#context;
     return web.keep(addressBelow(url, from), { staging, path }, expected);
   }
 
-  async #pool(files: ReadonlyMap<string, Named>): Promise<void> {
+  async #fetchPackages(files: ReadonlyMap<string, Named>): Promise<void> {
     await parallel(files.values(), atOnceMax, async ({ path, spelled, expected }) => {
-      if (await this.#keep(path, expected)) return;
-      // Object stores do not merge slashes. What apt requests exists there.
-      if (spelled !== path && (await this.#keep(path, expected, spelled))) return;
-      this.#use.progress.onOmitted?.(path, "an index names it, but it does not exist");
+      if (await this.#fetchFile(path, expected)) return;
+      // Object stores do not merge slashes, so the file may exist only under the spelling that apt requests.
+      if (spelled !== path && (await this.#fetchFile(path, expected, spelled))) return;
+      this.#context.progress.onOmitted?.(path, "an index names it, but it does not exist");
     });
   }
 
-  #chosen({ indices }: Release, absent: Absent): readonly Index[] {
+  #selectIndices({ indices }: Release, skipped: SkippedIndices): readonly Index[] {
     return indices.filter((index) => {
       // Some tools list the Release file in itself, with the hash of a half-written version.
       if (releaseNames.some((name) => name === index.name)) return false;
-      if (!isChosen(index, this.#use)) return false;
-      const left = leftOut.find(({ names }) => names.test(index.name));
-      if (left !== undefined) leave(absent, index.name, left.why);
-      return left === undefined;
+      if (!isChosen(index, this.#context)) return false;
+      const exclusion = excludedIndices.find(({ names }) => names.test(index.name));
+      if (exclusion !== undefined) addSkipped(skipped, index.name, exclusion.reason);
+      return exclusion === undefined;
     });
   }
 
-  #want(wanted: Map<string, Named>, file: Named, index: string): void {
-    const { progress, url } = this.#use;
-    const isChecked = Object.keys(file.expected).length > 0;
+  #addPackage(packageFiles: Map<string, Named>, file: Named, index: string): void {
+    const { progress, url } = this.#context;
+    const hasHash = Object.keys(file.expected).length > 0;
     if (file.path === "") progress.onOmitted?.(index, "it has a package without a file name");
-    else if (!isChecked)
+    else if (!hasHash)
       progress.onOmitted?.(file.path, "its index has no SHA-512, SHA-256 or SHA-1 of it");
-    else wanted.set(file.path, file);
-    if (wanted.size > limits.changesMax)
+    else packageFiles.set(file.path, file);
+    if (packageFiles.size > limits.changesMax)
       throw new SourceError(`${url} names more than ${limits.changesMax} packages`);
   }
 
-  /** Imports the stored forms of an index. Release files also name forms that archives do not store. */
-  async #index(group: Forms, byHash: string[] | undefined): Promise<readonly string[]> {
-    const kept: string[] = [];
+  /** Imports the variants of an index that exist. Release files also list variants that archives do not store. */
+  async #fetchVariants(
+    group: IndexVariants,
+    byHash: string[] | undefined,
+  ): Promise<readonly string[]> {
+    const fetched: string[] = [];
     for (const { name, expected } of group) {
       const path = this.#dist + name;
       const names = byHash === undefined ? [] : namesByHash(path, expected);
-      if (!(await this.#oneOf([path, ...names], expected))) continue;
-      kept.push(path);
+      if (!(await this.#fetchByNameOrHash([path, ...names], expected))) continue;
+      fetched.push(path);
       // Reads the local copy if its hash matches, else the archive's file of this name.
-      for (const named of names) if (await this.#keep(named, expected)) byHash?.push(named);
+      for (const hashPath of names)
+        if (await this.#fetchFile(hashPath, expected)) byHash?.push(hashPath);
     }
-    return kept;
+    return fetched;
   }
 
   /** Imports an index by its name or, while the archive is updating, by its hash. */
-  async #oneOf([path = "", ...names]: readonly string[], expected: Expected): Promise<boolean> {
+  async #fetchByNameOrHash(
+    [path = "", ...names]: readonly string[],
+    expected: Expected,
+  ): Promise<boolean> {
     try {
-      return await this.#keep(path, expected);
+      return await this.#fetchFile(path, expected);
     } catch (error) {
-      for (const name of names) if (await this.#keep(path, expected, name)) return true;
+      for (const name of names) if (await this.#fetchFile(path, expected, name)) return true;
       throw error;
     }
   }
 
   /** Reports each reason once: a large archive has hundreds of indices. */
-  #tell(absent: Absent): void {
-    for (const [why, [first = "", ...more]] of absent) {
+  #reportSkipped(skipped: SkippedIndices): void {
+    for (const [reason, [first = "", ...more]] of skipped) {
       const others = more.length > 0 ? ` and ${more.length} more` : "";
-      this.#use.progress.onNote?.(`${this.#dist}${first}${others}: ${why}`);
+      this.#context.progress.onNote?.(`${this.#dist}${first}${others}: ${reason}`);
     }
   }
 
-  /** Reports an index without any stored form. Archives need not store an empty one. */
-  #tellMissing(group: Forms, absent: Absent): void {
-    const { components, architectures, progress, staging } = this.#use;
+  /** Reports an index of which no variant exists. Archives need not store an empty one. */
+  #reportMissing(group: IndexVariants, skipped: SkippedIndices): void {
+    const { components, architectures, progress, staging } = this.#context;
     const [{ name }] = group;
     if (group.some((index) => index.expected.size === 0)) return;
-    const why = "the Release file names it, but it does not exist";
-    // Release files also name indices that an archive never had, such as those of ports. What was there may come back.
-    const wasThere = group.some((index) => existsSync(staging.file(this.#dist + index.name)));
-    const isAsked = components.length > 0 || architectures.length > 0;
-    if ((isAsked || wasThere) && kindOf(name) !== undefined)
-      progress.onOmitted?.(this.#dist + name, why);
-    else leave(absent, name, why);
+    const reason = "the Release file names it, but it does not exist";
+    // Release files also list indices that an archive never had, such as those of ports. One that existed before may
+    // come back.
+    const existedBefore = group.some((index) => existsSync(staging.file(this.#dist + index.name)));
+    const hasSelection = components.length > 0 || architectures.length > 0;
+    if ((hasSelection || existedBefore) && kindOf(name) !== undefined)
+      progress.onOmitted?.(this.#dist + name, reason);
+    else addSkipped(skipped, name, reason);
   }
 }
 
-/** Why indices are not imported, with their names. */
-type Absent = Map<string, string[]>;
+/** Reason → names of the indices that were not imported for it. */
+type SkippedIndices = Map<string, string[]>;
 
-function leave(absent: Absent, name: string, why: string): void {
-  const names = absent.get(why);
-  if (names === undefined) absent.set(why, [name]);
+function addSkipped(skipped: SkippedIndices, name: string, reason: string): void {
+  const names = skipped.get(reason);
+  if (names === undefined) skipped.set(reason, [name]);
   else names.push(name);
 }
 
 /** Possible indices of a flat archive without a Release file. */
-const unnamed: readonly Index[] = ["Packages", "Sources"].flatMap((name) =>
-  forms.map((form) => ({ name: name + form, expected: { max: indexBytesMax } })),
+const defaultFlatIndices: readonly Index[] = ["Packages", "Sources"].flatMap((name) =>
+  forms.map((suffix) => ({ name: name + suffix, expected: { max: indexBytesMax } })),
 );
 
-/** An index in its forms, compressed or not. */
-type Forms = readonly [Index, ...Index[]];
+/** The variants of one index, compressed or not. */
+type IndexVariants = readonly [Index, ...Index[]];
 
-function formsOf(list: readonly Index[]): Iterable<Forms> {
+function groupVariants(list: readonly Index[]): Iterable<IndexVariants> {
   const groups = new Map<string, [Index, ...Index[]]>();
   for (const index of list) {
     const group = groups.get(stemOf(index.name));

@@ -9,13 +9,13 @@ import { Suite } from "./apt-suite.ts";
 
 /** A Debian archive: the indices of its suites, and the packages that they name. */
 export class AptSource implements Source {
-  readonly #reach: Reach;
+  readonly #guard: Reach;
   readonly #url: string;
   readonly #options: AptOptions;
 
-  constructor(reach: Reach, options: AptOptions) {
-    this.#reach = reach;
-    this.#url = reach.url;
+  constructor(guard: Reach, options: AptOptions) {
+    this.#guard = guard;
+    this.#url = guard.url;
     this.#options = options;
   }
 
@@ -24,7 +24,7 @@ export class AptSource implements Source {
       throw new SourceError(
         "name at least one suite: --suite stable, or --suite ./ of a flat archive",
       );
-    const web = new Web(this.#reach, progress);
+    const web = new Web(this.#guard, progress);
     try {
       const staging = await Staging.open(work);
       const archive = { ...this.#options, web, url: this.#url, staging, work, progress };
@@ -33,7 +33,7 @@ export class AptSource implements Source {
         const suite = new Suite(archive, name);
         suites.set(suite, await suite.release());
       }
-      this.#check(suites, progress);
+      this.#checkSelection(suites, progress);
       const byHash = new Set<string>();
       for (const [suite, release] of suites)
         for (const path of await suite.bring(release)) byHash.add(path);
@@ -44,21 +44,21 @@ export class AptSource implements Source {
     }
   }
 
-  /** Compares the chosen components and architectures with the suites, before anything large is fetched. */
-  #check(suites: ReadonlyMap<Suite, Release | undefined>, progress: Progress): void {
+  /** Checks the selected components and architectures against the suites, before anything large is fetched. */
+  #checkSelection(suites: ReadonlyMap<Suite, Release | undefined>, progress: Progress): void {
     const releases = new Map<string, Release>();
     for (const [{ name, isFlat }, release] of suites)
       if (!isFlat && release !== undefined) releases.set(name, release);
     checkChoice(releases, this.#options, progress);
   }
 
-  /** Tells that the result of the last {@link bring} was not published. */
+  /** Called if the result of the last {@link fetch} was not published. */
   unpublished(work: string): Promise<void> {
     return forgetLast(work);
   }
 
   async witness(claims: readonly Claim[]): Promise<readonly Mismatch[]> {
-    const web = new Web(this.#reach);
+    const web = new Web(this.#guard);
     try {
       return await web.witness(claims, (path) => addressBelow(this.#url, path));
     } finally {

@@ -18,7 +18,7 @@ export function* stanzasOf(text: string): Generator<Stanza> {
   let current = new Map<string, string>();
   let last = "";
   for (const line of splitLines(text)) {
-    if (line !== "") last = add(current, line, last);
+    if (line !== "") last = addLine(current, line, last);
     else if (current.size > 0) {
       yield current;
       current = new Map();
@@ -28,22 +28,24 @@ export function* stanzasOf(text: string): Generator<Stanza> {
   if (current.size > 0) yield current;
 }
 
-/** Adds a line to a stanza: a field, or more of the field `last`. Returns the field that the next line may continue. */
-function add(stanza: Map<string, string>, line: string, last: string): string {
-  const isMore = /^[ \t]/.test(line);
+/**
+ * Adds a line to a stanza: a new field, or a continuation of `last`. Returns the field that the next line may continue.
+ */
+function addLine(stanza: Map<string, string>, line: string, last: string): string {
+  const isContinuation = /^[ \t]/.test(line);
   const colon = line.indexOf(":");
-  if (isMore && last !== "") stanza.set(last, `${stanza.get(last) ?? ""}\n${line.trim()}`);
-  if (isMore || line.startsWith("#") || colon < 1) return last;
+  if (isContinuation && last !== "") stanza.set(last, `${stanza.get(last) ?? ""}\n${line.trim()}`);
+  if (isContinuation || line.startsWith("#") || colon < 1) return last;
   const field = line.slice(0, colon).toLowerCase();
   stanza.set(field, line.slice(colon + 1).trim());
   return field;
 }
 
-/** Yields lines one at a time: an index has millions. A byte-order mark is no part of the first one. */
+/** Yields lines one at a time, because an index has millions. Skips a byte order mark. */
 function* splitLines(text: string): Generator<string> {
   for (let start = text.startsWith("\uFEFF") ? 1 : 0; start < text.length; ) {
-    const found = text.indexOf("\n", start);
-    const end = found === -1 ? text.length : found;
+    const newline = text.indexOf("\n", start);
+    const end = newline === -1 ? text.length : newline;
     yield text.slice(start, text[end - 1] === "\r" && end > start ? end - 1 : end);
     start = end + 1;
   }

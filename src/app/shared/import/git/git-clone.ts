@@ -7,10 +7,10 @@ import { SourceError } from "../source.ts";
 import { packsOf, packsToMerge } from "./git-packs.ts";
 
 /**
- * Faults of old objects that `git clone` accepts, and many projects have in their history (git-fsck, "FSCK MESSAGES").
- * Names and addresses that could make a client write or run something stay errors, as do damaged objects.
+ * fsck errors in old objects that `git clone` accepts, and that many projects have in their history (git-fsck, "FSCK
+ * MESSAGES"). Names and URLs that could make a client write or run something remain errors, as do damaged objects.
  */
-const harmless = [
+const ignoredFsckErrors = [
   "badDate",
   "badDateOverflow",
   "badEmail",
@@ -32,37 +32,38 @@ const harmless = [
 ] as const;
 
 /** Option with which `git index-pack` accepts the same objects as a fetch. */
-export const strict: string = `--strict=${harmless.map((fault) => `${fault}=ignore`).join(",")}`;
+export const strict: string = `--strict=${ignoredFsckErrors.map((fault) => `${fault}=ignore`).join(",")}`;
 
 /** Settings that a user's own configuration must not change. */
 const settings = [
   // Keeps `git` from running a program named in an address.
   "protocol.ext.allow=never",
-  // The operator must update the address of a moved repository: a redirect might lead into the operator's network.
+  // Prevents SSRF: a redirect might lead into the operator's network. The operator must update the URL of a moved
+  // repository.
   "http.followRedirects=false",
   // Ends a transfer that is silent for ten minutes.
   "http.lowSpeedLimit=1",
   "http.lowSpeedTime=600",
-  // Version 2 lets a writer ask for an object by name.
+  // Version 2 lets a writer request an object by its id.
   "protocol.version=2",
   "fetch.fsckObjects=true",
-  ...harmless.map((fault) => `fetch.fsck.${fault}=ignore`),
-  // Every fetch brings a pack. `tidy` merges them.
+  ...ignoredFsckErrors.map((fault) => `fetch.fsck.${fault}=ignore`),
+  // Every fetch is stored as a pack. `repack` merges them.
   "fetch.unpackLimit=1",
   "gc.auto=0",
   "maintenance.auto=false",
-  // Other forms of references are no files that a client of the dumb protocol can read.
+  // Other reference formats are not files that a client of the dumb protocol can read.
   "init.defaultRefFormat=files",
   "pack.packSizeLimit=0",
   "repack.writeBitmaps=false",
-  // A log of references would keep objects that the source has dropped.
+  // A reflog would keep objects that the source has dropped.
   "core.logAllRefUpdates=false",
 ].flatMap((setting) => ["-c", setting]);
 
-/** File in a clone for a record of the Git protocol. */
-const packets = "packets";
+/** File in a clone to which git writes its packet trace. */
+const packetTraceFile = "packets";
 
-/** What the program says, and what the user can do about it. */
+/** Error messages of git, and what the user can do about each. */
 const advice: readonly (readonly [RegExp, string])[] = [
   [
     /returned error: 30[1278]/,
@@ -78,17 +79,17 @@ const advice: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** A repository elsewhere, and what it says about its `HEAD`. */
+/** A remote repository and its credentials. */
 export interface Origin {
   readonly url: string;
   readonly login: Login | undefined;
 }
 
-/** What a source tells when it is asked. */
+/** What `ls-remote` reveals about a remote. */
 export interface Told {
   /** The commit at `HEAD`, if there is one. */
   readonly head: string | undefined;
-  /** Whether it only serves files. Git does not check objects that come so. */
+  /** Whether it speaks only the dumb protocol. Git does not check objects that it fetches this way. */
   readonly isDumb: boolean;
 }
 
@@ -109,84 +110,88 @@ export async function ask(
   args: readonly string[],
 ): Promise<string> {
   const env = {
-    ...(login === undefined ? {} : headerOf(url, login)),
-    // Records what is said in the Git protocol. The dumb protocol has no packets.
-    ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packets) } : {}),
+    ...(login === undefined ? {} : authorizationEnv(url, login)),
+    // Traces the packets of the Git protocol. The dumb protocol has none.
+    ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packetTraceFile) } : {}),
   };
   try {
     return (await git(directory, args, { env, hoursMax: transferHoursMax })).toString();
   } catch (error) {
-    const said = error instanceof Error ? error.message : String(error);
-    const [, next] = advice.find(([form]) => form.test(said)) ?? [];
-    throw next === undefined ? error : new SourceError(`${said}\n${next}`);
+    const message = error instanceof Error ? error.message : String(error);
+    const [, hint] = advice.find(([pattern]) => pattern.test(message)) ?? [];
+    throw hint === undefined ? error : new SourceError(`${message}\n${hint}`);
   }
 }
 
-/** Settings with the password for the source. They are no arguments, which other users of this machine could read. */
-const headerOf = (url: string, login: Login): Readonly<Record<string, string>> => ({
+/** Passes the password in the environment, because other users of this machine could read arguments. */
+const authorizationEnv = (url: string, login: Login): Readonly<Record<string, string>> => ({
   GIT_CONFIG_COUNT: "1",
   GIT_CONFIG_KEY_0: `http.${new URL(url).origin}/.extraHeader`,
   GIT_CONFIG_VALUE_0: `Authorization: ${authorizationOf(login)}`,
 });
 
-/** Clones a repository, or brings its clone up to date: all references, and every object that they need. */
+/** Clones a repository or updates its clone: all references, and every object that they need. */
 export async function follow(clone: string, origin: Origin): Promise<Told> {
-  const isThere = existsSync(join(clone, "HEAD"));
+  const exists = existsSync(join(clone, "HEAD"));
   // Earlier releases copied a repository on the same disk, without the objects that it borrows from others.
-  if (isThere && !existsSync(join(clone, "objects/info/alternates"))) {
+  if (exists && !existsSync(join(clone, "objects/info/alternates"))) {
     const all = "+refs/*:refs/*";
-    const how = ["--prune", "--update-shallow", "--no-write-fetch-head", "--quiet"];
-    await ask(clone, origin, ["fetch", ...how, "--", origin.url, all]);
-  } else await create(clone, origin);
+    const flags = ["--prune", "--update-shallow", "--no-write-fetch-head", "--quiet"];
+    await ask(clone, origin, ["fetch", ...flags, "--", origin.url, all]);
+  } else await createClone(clone, origin);
   if (existsSync(join(clone, "shallow"))) {
     await rm(clone, { recursive: true, force: true });
     throw new SourceError(
       `${origin.url} is a shallow clone, without its older commits: run "git fetch --unshallow" there, or import the repository that it comes from`,
     );
   }
-  const told = await copyHead(clone, origin);
-  await tidy(clone);
+  const remote = await copyHead(clone, origin);
+  await repack(clone);
   await git(clone, ["pack-refs", "--all", "--prune"]);
   await git(clone, ["update-server-info"]);
-  return told;
+  return remote;
 }
 
-/** Clones into another directory first, so that an interrupted clone is never taken for a whole one. */
-async function create(clone: string, origin: Origin): Promise<void> {
+/** Clones into a temporary directory first, so that an interrupted clone is never mistaken for a complete one. */
+async function createClone(clone: string, origin: Origin): Promise<void> {
   await rm(clone, { recursive: true, force: true });
   await mkdir(dirname(clone), { recursive: true });
-  const part = await mkdtemp(join(dirname(clone), "git-"));
+  const temporary = await mkdtemp(join(dirname(clone), "git-"));
   try {
-    // A plain copy would have neither the borrowed objects nor any check, and all that the source has dropped.
-    const how = ["--mirror", "--no-local", "--quiet"];
-    await ask(part, origin, ["clone", ...how, "--", origin.url, join(part, "clone")]);
-    // Another check of this host may have been faster. Its clone is as good.
-    await rename(join(part, "clone"), clone).catch((error: unknown) => {
+    // A plain copy would lack the borrowed objects, skip all checks, and include everything that the source has
+    // dropped.
+    const flags = ["--mirror", "--no-local", "--quiet"];
+    await ask(temporary, origin, ["clone", ...flags, "--", origin.url, join(temporary, "clone")]);
+    // A concurrent check on this host may have finished first. Its clone is just as good.
+    await rename(join(temporary, "clone"), clone).catch((error: unknown) => {
       if (!existsSync(join(clone, "HEAD"))) throw error;
     });
   } finally {
-    await rm(part, { recursive: true, force: true });
+    await rm(temporary, { recursive: true, force: true });
   }
 }
 
 /** Gives the clone the `HEAD` of the source. */
 async function copyHead(clone: string, origin: Origin): Promise<Told> {
-  const told = await ask(clone, origin, ["ls-remote", "--symref", "--", origin.url, "HEAD"]);
-  const [, branch] = /^ref: (refs\/\S+)\tHEAD$/m.exec(told) ?? [];
-  const [, head] = /^([0-9a-f]+)\tHEAD$/m.exec(told) ?? [];
+  const output = await ask(clone, origin, ["ls-remote", "--symref", "--", origin.url, "HEAD"]);
+  const [, branch] = /^ref: (refs\/\S+)\tHEAD$/m.exec(output) ?? [];
+  const [, head] = /^([0-9a-f]+)\tHEAD$/m.exec(output) ?? [];
   if (branch !== undefined) await git(clone, ["symbolic-ref", "HEAD", branch]);
   else if (head !== undefined) {
     // The commit need not be on any branch.
-    const how = ["--no-write-fetch-head", "--quiet"];
-    await ask(clone, origin, ["fetch", ...how, "--", origin.url, "HEAD"]);
+    const flags = ["--no-write-fetch-head", "--quiet"];
+    await ask(clone, origin, ["fetch", ...flags, "--", origin.url, "HEAD"]);
     await git(clone, ["update-ref", "--no-deref", "HEAD", head]);
   }
-  const isDumb = /^(https?|ftps?):/i.test(origin.url) && !existsSync(join(clone, packets));
-  await rm(join(clone, packets), { force: true });
+  const isDumb = /^(https?|ftps?):/i.test(origin.url) && !existsSync(join(clone, packetTraceFile));
+  await rm(join(clone, packetTraceFile), { force: true });
   return { head, isDumb };
 }
 
-/** Checks a pack that came by the dumb protocol. Removes the clone if it is refused: the source may mend it. */
+/**
+ * Checks a pack that came by the dumb protocol. Removes the clone if the pack is invalid, so that a repaired source is
+ * fetched again.
+ */
 export async function checkPack(clone: string, path: string): Promise<void> {
   const index = join(clone, "checked.idx");
   try {
@@ -199,14 +204,14 @@ export async function checkPack(clone: string, path: string): Promise<void> {
 }
 
 /** Merges small packs, and packs loose objects, which a fetch by the dumb protocol leaves. */
-async function tidy(clone: string): Promise<void> {
+async function repack(clone: string): Promise<void> {
   const packs = await packsOf(clone);
   const merged = packsToMerge(packs);
   const hasLoose = (await readdir(join(clone, "objects"))).some((name) => name.length === 2);
   if (merged.length === 0 && !hasLoose) return;
   const others = packs.filter((pack) => !merged.includes(pack));
-  const kept = others.map(({ name }) => `--keep-pack=${name}.pack`);
-  await git(clone, ["repack", "-a", "-d", "--quiet", ...kept], { hoursMax: transferHoursMax });
-  // Another check of this host may be fetching into the clone.
+  const keepFlags = others.map(({ name }) => `--keep-pack=${name}.pack`);
+  await git(clone, ["repack", "-a", "-d", "--quiet", ...keepFlags], { hoursMax: transferHoursMax });
+  // A concurrent check on this host may be fetching into the clone.
   if (hasLoose) await git(clone, ["prune", "--expire=2.hours.ago"]);
 }

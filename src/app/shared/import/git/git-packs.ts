@@ -3,7 +3,7 @@ import { join } from "node:path";
 
 /** A repository with more packs than this gets its small ones merged. */
 const packsMax = 5;
-/** Most packs that stay published after they were merged, so that clients can finish: as many as one was told of. */
+/** Maximum number of merged packs that stay published so that clients can finish: as many as one pack list has. */
 const mergedKeptMax = packsMax;
 /** Time that a client may take for a clone, milliseconds. */
 const cloneMs = 24 * 60 * 60_000;
@@ -44,15 +44,15 @@ export function packsToMerge(packs: readonly Pack[]): readonly Pack[] {
 }
 
 /**
- * Returns the packs that stay published: the `current` ones, and those merged lately. A client of the dumb protocol reads
- * the list of packs first, and fetches them one by one. `record` is a file that keeps when each pack was last listed.
+ * Returns the packs that stay published: the `current` ones, and those merged recently. A client of the dumb protocol
+ * reads the list of packs first, and fetches them one by one. `historyFile` records when each pack was last listed.
  */
 export async function packsToShow(
   current: readonly string[],
-  record: string,
+  historyFile: string,
   nowMs = Date.now(),
 ): Promise<readonly string[]> {
-  const text = await readFile(record, "utf8").catch(() => "");
+  const text = await readFile(historyFile, "utf8").catch(() => "");
   const merged = text
     .split("\n")
     .map((line) => line.split(" "))
@@ -61,6 +61,6 @@ export async function packsToShow(
     .sort((a, b) => b.listedMs - a.listedMs)
     .slice(0, mergedKeptMax);
   const rows = [...current.map((name) => ({ name, listedMs: nowMs })), ...merged];
-  await writeFile(record, rows.map(({ name, listedMs }) => `${name} ${listedMs}\n`).join(""));
+  await writeFile(historyFile, rows.map(({ name, listedMs }) => `${name} ${listedMs}\n`).join(""));
   return rows.map(({ name }) => name);
 }

@@ -27,33 +27,33 @@ import { namesIn, packed } from "./git-references.ts";
 const looseBytesMax = 1024 * 1024 * 1024;
 /** Maximum length of `objects/info/packs`, which has 55 bytes for each pack of SHA-1 objects. */
 const packListBytesMax = 4 * 1024 * 1024;
-/** Names of objects that are in memory at once. */
-const namesAtOnce = 65_536;
-/** Objects that a check requests by name at once. All fit on a command line. */
-const askedMax = 10_000;
+/** Number of object ids held in memory at once. */
+const idsPerBatch = 65_536;
+/** Maximum number of objects that a check requests by id at once. All fit on a command line. */
+const requestedIdsMax = 10_000;
 /** Files that an import creates. Earlier releases published loose objects too. */
-const served =
+const publishedPaths =
   /^(HEAD|packed-refs|info\/refs|objects\/info\/packs|objects\/pack\/pack-([0-9a-f]{40}|[0-9a-f]{64})\.(pack|idx)|objects\/[0-9a-f]{2}\/[0-9a-f]{38,62})$/;
 
-/** Files that every update may delete. */
-const removedAtOnce = 10;
+/** Number of files that any update may delete, however small the tree. */
+const deletionsAlwaysAllowed = 10;
 
 /** Files that the dumb HTTP protocol requests, beside packs. Nothing else of a repository is published. */
-const texts = ["HEAD", "packed-refs", "info/refs", "objects/info/packs"] as const;
+const metadataFiles = ["HEAD", "packed-refs", "info/refs", "objects/info/packs"] as const;
 
-const filesOf = (packs: readonly string[]): readonly string[] =>
+const packFiles = (packs: readonly string[]): readonly string[] =>
   packs.flatMap((name) => [`objects/pack/${name}.pack`, `objects/pack/${name}.idx`]);
 
 /**
  * Publishes a git repository as files for the dumb HTTP protocol. Packs may differ between hosts, so writers compare
- * references and objects, whose names are hashes of their content.
+ * references and objects, whose ids are hashes of their content.
  */
 export class GitSource implements Source {
   readonly #origin: Origin;
 
   constructor(url: string, login?: Login) {
     if (url.startsWith("-")) throw new SourceError(`${url} is not the address of a repository`);
-    // Git runs elsewhere, where a relative path would mean something else.
+    // Git runs in another directory, so a relative path must be resolved first.
     this.#origin = { url: existsSync(url) ? resolve(url) : url, login };
   }
 
@@ -64,22 +64,25 @@ export class GitSource implements Source {
       if (name.startsWith("git-")) await rm(join(work, name), { recursive: true, force: true });
     const { isDumb } = await follow(clone, this.#origin);
     for (const text of await notesOf(clone)) progress.onNote?.(text);
-    const shown = join(work, "repository");
+    const published = join(work, "repository");
     const packs = (await packsOf(clone)).map(({ name }) => name);
-    for (const path of [...texts, ...filesOf(packs)]) {
-      if (await isCopied(join(clone, path), join(shown, path))) continue;
+    for (const path of [...metadataFiles, ...packFiles(packs)]) {
+      if (await isCopied(join(clone, path), join(published, path))) continue;
       if (isDumb && path.endsWith(".pack")) await checkPack(clone, path);
-      await copy(path, { from: clone, to: shown, progress });
+      await copy(path, { from: clone, to: published, progress });
     }
-    const kept = filesOf(await packsToShow(packs, join(work, "packs")));
-    await removeSome(shown, new Set([...texts, ...kept]));
-    return shown;
+    const kept = packFiles(await packsToShow(packs, join(work, "packs")));
+    await removeSurplus(published, new Set([...metadataFiles, ...kept]));
+    return published;
   }
 
-  async witness(claims: readonly Claim[], seen: UpdateContent): Promise<readonly Mismatch[]> {
-    const clone = resolve(seen.work, createHash("sha256").update(this.#origin.url).digest("hex"));
-    const told = await follow(clone, this.#origin);
-    return compare(claims, seen, { clone, told, origin: this.#origin });
+  async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
+    const clone = resolve(
+      content.work,
+      createHash("sha256").update(this.#origin.url).digest("hex"),
+    );
+    const remote = await follow(clone, this.#origin);
+    return compare(claims, content, { clone, remote, origin: this.#origin });
   }
 }
 
@@ -94,13 +97,13 @@ async function isCopied(from: string, to: string): Promise<boolean> {
  * Removes files that clients no longer need, a few in each run: an update that deletes most of a tree is refused. Earlier
  * releases published thousands of loose objects.
  */
-async function removeSome(directory: string, kept: ReadonlySet<string>): Promise<void> {
+async function removeSurplus(directory: string, kept: ReadonlySet<string>): Promise<void> {
   const entries = await readdir(directory, { recursive: true, withFileTypes: true });
   const files = entries
     .filter((entry) => entry.isFile())
     .map((entry) => relative(directory, join(entry.parentPath, entry.name)));
   const surplus = files.filter((path) => !kept.has(path)).sort();
-  const count = Math.max(removedAtOnce, Math.floor(files.length / 4));
+  const count = Math.max(deletionsAlwaysAllowed, Math.floor(files.length / 4));
   await prune(directory, new Set([...kept, ...surplus.slice(count)]));
 }
 
@@ -115,38 +118,38 @@ async function copy(
 }
 
 /** The repository as this host fetched it. */
-interface Fetched {
+interface FetchedClone {
   readonly clone: string;
-  readonly told: Told;
+  readonly remote: Told;
   readonly origin: Origin;
 }
 
 /** Compares claims about the files of a repository with the repository itself. */
 async function compare(
   claims: readonly Claim[],
-  seen: UpdateContent,
-  fetched: Fetched,
+  content: UpdateContent,
+  fetched: FetchedClone,
 ): Promise<readonly Mismatch[]> {
-  const scratch = await mkdtemp(resolve(seen.work, "git-"));
+  const scratch = await mkdtemp(resolve(content.work, "git-"));
   try {
-    const own = await ownOf(fetched);
-    const doubts: Mismatch[] = [];
+    const local = await readReferences(fetched);
+    const mismatches: Mismatch[] = [];
     for (const claim of claims)
-      doubts.push(...(await look(claim, { ...fetched, seen, own, scratch })));
-    return doubts;
+      mismatches.push(...(await checkClaim(claim, { ...fetched, content, local, scratch })));
+    return mismatches;
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
 }
 
-interface Look extends Fetched {
-  readonly seen: UpdateContent;
-  readonly own: Own;
+interface CheckContext extends FetchedClone {
+  readonly content: UpdateContent;
+  readonly local: LocalReferences;
   readonly scratch: string;
 }
 
-/** The texts of the repository. They are read as Latin-1, so that all bytes of a name count. */
-interface Own {
+/** The references of this host's clone. They are read as Latin-1, so that every byte of a name is compared. */
+interface LocalReferences {
   readonly head: string;
   /** Name → object. A name with the suffix `^{}` maps to the object that an annotated tag leads to. */
   readonly references: ReadonlyMap<string, string>;
@@ -154,9 +157,9 @@ interface Own {
   readonly textBytesMax: number;
 }
 
-async function ownOf({ clone }: Fetched): Promise<Own> {
+async function readReferences({ clone }: FetchedClone): Promise<LocalReferences> {
   // Without any reference, the exit code is 1.
-  const listed = await git(clone, ["show-ref", "--dereference"], { fine: [1] });
+  const listed = await git(clone, ["show-ref", "--dereference"], { allowedExitCodes: [1] });
   return {
     head: await readFile(join(clone, "HEAD"), "latin1"),
     references: namesIn(listed.toString("latin1"), " "),
@@ -164,20 +167,23 @@ async function ownOf({ clone }: Fetched): Promise<Own> {
   };
 }
 
-async function look(claim: Claim, use: Look): Promise<readonly Mismatch[]> {
+async function checkClaim(claim: Claim, context: CheckContext): Promise<readonly Mismatch[]> {
   const { path, leaf } = claim;
-  if (leaf.kind !== "file" || !served.test(path)) return [foreign(path)];
-  if (path.startsWith("objects/pack/")) return lookAtPack(claim, use);
-  if (path.startsWith("objects/") && path !== "objects/info/packs") return lookAtObject(path, use);
-  const bytes = await use.seen.bytes(path, use.own.textBytesMax);
-  return isOwn(path, Buffer.from(bytes).toString("latin1"), use) ? [] : [differs(path)];
+  if (leaf.kind !== "file" || !publishedPaths.test(path)) return [foreign(path)];
+  if (path.startsWith("objects/pack/")) return checkPackClaim(claim, context);
+  if (path.startsWith("objects/") && path !== "objects/info/packs")
+    return checkLooseObject(path, context);
+  const bytes = await context.content.bytes(path, context.local.textBytesMax);
+  return matchesClone(path, Buffer.from(bytes).toString("latin1"), context) ? [] : [differs(path)];
 }
 
-function isOwn(path: string, text: string, { own, told }: Look): boolean {
-  const { references } = own;
+function matchesClone(path: string, text: string, { local, remote }: CheckContext): boolean {
+  const { references } = local;
   // Without a commit, hosts may have different names for the first branch.
   if (path === "HEAD")
-    return text === own.head || (told.head === undefined && /^ref: refs\/heads\/\S+\n$/.test(text));
+    return (
+      text === local.head || (remote.head === undefined && /^ref: refs\/heads\/\S+\n$/.test(text))
+    );
   if (path === "objects/info/packs") return /^(P pack-[0-9a-f]{40,64}\.pack\n)*\n?$/.test(text);
   const claimed = path === "info/refs" ? namesIn(text, "\t") : packed(text);
   return (
@@ -187,59 +193,66 @@ function isOwn(path: string, text: string, { own, told }: Look): boolean {
 }
 
 /** Checks that the repository has every object of a pack, and that `git` builds the same index for the pack. */
-async function lookAtPack({ path, leaf }: Claim, use: Look): Promise<readonly Mismatch[]> {
+async function checkPackClaim(
+  { path, leaf }: Claim,
+  context: CheckContext,
+): Promise<readonly Mismatch[]> {
   const stem = path.replace(/\.(pack|idx)$/, "");
-  const index = join(use.scratch, `${basename(stem)}.idx`);
+  const index = join(context.scratch, `${basename(stem)}.idx`);
   if (!existsSync(index)) {
-    await cp(await use.seen.file(`${stem}.pack`), index.replace(/idx$/, "pack"));
-    if (!(await isWhole(index, use))) {
+    await cp(await context.content.file(`${stem}.pack`), index.replace(/idx$/, "pack"));
+    if (!(await isValidPack(index, context))) {
       await rm(index, { force: true });
       return [{ path, why: "it is not a pack of complete objects of the source" }];
     }
   }
   if (path.endsWith(".idx"))
     return leaf.kind === "file" && (await sha256Of(index)) === leaf.digest ? [] : [differs(path)];
-  return (await hasPack(index, use)) ? [] : [missing(path)];
+  return (await sourceHasPack(index, context)) ? [] : [missing(path)];
 }
 
-async function isWhole(index: string, use: Look): Promise<boolean> {
-  if (await isIndexed(index, [strict], use)) return true;
-  // Its objects may build on some that the source has dropped from its branches since. This fetches them.
-  const isKnown = (await isIndexed(index, [], use)) && (await hasPack(index, use));
-  return isKnown && (await isIndexed(index, [strict], use));
+async function isValidPack(index: string, context: CheckContext): Promise<boolean> {
+  if (await tryIndexPack(index, [strict], context)) return true;
+  // Its objects may depend on some that the source has since dropped from its branches. This fetches them.
+  const isKnown = (await tryIndexPack(index, [], context)) && (await sourceHasPack(index, context));
+  return isKnown && (await tryIndexPack(index, [strict], context));
 }
 
 /** Writes the index of the pack beside it. Returns false if `git` rejects the pack. */
-function isIndexed(index: string, checks: readonly string[], { clone }: Look): Promise<boolean> {
-  const how = ["--index-version=2", "-o", index];
-  return git(clone, ["index-pack", ...checks, ...how, index.replace(/idx$/, "pack")]).then(
+function tryIndexPack(
+  index: string,
+  checks: readonly string[],
+  { clone }: CheckContext,
+): Promise<boolean> {
+  const flags = ["--index-version=2", "-o", index];
+  return git(clone, ["index-pack", ...checks, ...flags, index.replace(/idx$/, "pack")]).then(
     () => true,
     () => false,
   );
 }
 
-async function hasPack(index: string, use: Look): Promise<boolean> {
-  // The name of a pack is a hash too, as long as the names of its objects.
-  const nameBytes = basename(index, ".idx").replace("pack-", "").length / 2;
-  for await (const names of objectsIn(index, nameBytes))
-    if (!(await isAtSource(names, use))) return false;
+async function sourceHasPack(index: string, context: CheckContext): Promise<boolean> {
+  // The name of a pack is a hash of the same length as its object ids.
+  const idBytes = basename(index, ".idx").replace("pack-", "").length / 2;
+  for await (const ids of objectsIn(index, idBytes))
+    if (!(await sourceHasObjects(ids, context))) return false;
   return true;
 }
 
-/** Yields the names of the objects in a pack index (gitformat-pack, version 2), some at a time. */
-async function* objectsIn(index: string, nameBytes: number): AsyncGenerator<readonly string[]> {
+/** Yields the object ids in a pack index (gitformat-pack, version 2), in batches. */
+async function* objectsIn(index: string, idBytes: number): AsyncGenerator<readonly string[]> {
   const handle = await open(index);
   const read = async (start: number, length: number): Promise<Buffer> =>
     (await handle.read(Buffer.alloc(length), 0, length, start)).buffer;
   try {
     // The index begins with 8 bytes and 256 counts. The last count is that of all objects.
-    const namesAt = 8 + 256 * 4;
-    const count = (await read(namesAt - 4, 4)).readUInt32BE();
-    for (let at = 0; at < count; at += namesAtOnce) {
-      const length = Math.min(namesAtOnce, count - at) * nameBytes;
-      const names = await read(namesAt + at * nameBytes, length);
-      yield Array.from({ length: length / nameBytes }, (_, i) =>
-        names.toString("hex", i * nameBytes, (i + 1) * nameBytes),
+    const idsOffset = 8 + 256 * 4;
+    const count = (await read(idsOffset - 4, 4)).readUInt32BE();
+    for (let done = 0; done < count; done += idsPerBatch) {
+      const length = Math.min(idsPerBatch, count - done) * idBytes;
+      const ids = await read(idsOffset + done * idBytes, length);
+      yield Array.from({ length: length / idBytes }, (_, i) =>
+        ids.toString("hex", i * idBytes, (i + 1) * idBytes),
       );
     }
   } finally {
@@ -247,19 +260,19 @@ async function* objectsIn(index: string, nameBytes: number): AsyncGenerator<read
   }
 }
 
-async function lookAtObject(path: string, use: Look): Promise<readonly Mismatch[]> {
+async function checkLooseObject(path: string, context: CheckContext): Promise<readonly Mismatch[]> {
   const id = path.split("/").slice(1).join("");
   const hash = createHash(id.length === 40 ? "sha1" : "sha256");
   // Streamed, because a small file can inflate to a huge object.
-  const file = createReadStream(await use.seen.file(path));
-  const isWhole = await inflated(file, hash).catch(() => false);
-  if (!isWhole || hash.digest("hex") !== id)
+  const file = createReadStream(await context.content.file(path));
+  const isValid = await hashInflated(file, hash).catch(() => false);
+  if (!isValid || hash.digest("hex") !== id)
     return [{ path, why: "its content does not match its name" }];
-  return (await isAtSource([id], use)) ? [] : [missing(path)];
+  return (await sourceHasObjects([id], context)) ? [] : [missing(path)];
 }
 
 /** Hashes an inflated stream. Returns false if it is longer than any object may be; rejects invalid data. */
-async function inflated(compressed: Readable, hash: Hash): Promise<boolean> {
+async function hashInflated(compressed: Readable, hash: Hash): Promise<boolean> {
   let length = 0;
   await pipeline(compressed, createInflate(), async (pieces: AsyncIterable<Buffer>) => {
     for await (const piece of pieces) {
@@ -272,22 +285,25 @@ async function inflated(compressed: Readable, hash: Hash): Promise<boolean> {
 }
 
 /**
- * Whether the source has all these objects. It is asked by name for those to which no reference leads any more, for
- * example after a forced push: the importer may have fetched them before.
+ * Whether the source has all these objects. Those that no reference reaches any more, for example after a force push,
+ * are requested by id: the importer may have fetched them earlier.
  */
-async function isAtSource(ids: readonly string[], { clone, origin }: Look): Promise<boolean> {
+async function sourceHasObjects(
+  ids: readonly string[],
+  { clone, origin }: CheckContext,
+): Promise<boolean> {
   if (await hasAll(clone, ids)) return true;
-  const told = (await lookUp(clone, ids)).toString();
-  const absent = [...told.matchAll(/^(\S+) missing$/gm)].map(([, id = ""]) => id);
-  if (absent.length > askedMax) return false;
-  const how = ["--no-write-fetch-head", "--no-tags", "--quiet"];
-  await ask(clone, origin, ["fetch", ...how, "--", origin.url, ...absent]).catch(() => undefined);
+  const output = (await lookUp(clone, ids)).toString();
+  const absent = [...output.matchAll(/^(\S+) missing$/gm)].map(([, id = ""]) => id);
+  if (absent.length > requestedIdsMax) return false;
+  const flags = ["--no-write-fetch-head", "--no-tags", "--quiet"];
+  await ask(clone, origin, ["fetch", ...flags, "--", origin.url, ...absent]).catch(() => undefined);
   return hasAll(clone, absent);
 }
 
 async function hasAll(clone: string, ids: readonly string[]): Promise<boolean> {
-  const told = await lookUp(clone, ids);
-  return !/ (missing|ambiguous)$/m.test(told.toString());
+  const output = await lookUp(clone, ids);
+  return !/ (missing|ambiguous)$/m.test(output.toString());
 }
 
 /** Returns a line for each object, which ends with `missing` if the clone does not have it. */

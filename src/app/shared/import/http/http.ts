@@ -14,22 +14,22 @@ import { Staging } from "../staging.ts";
 import { addressBelow, atOnceMax, DirectoryError, Web } from "./web.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
-/** Pages over which a server may spread the listing of one directory. */
-const partsMax = 1000;
+/** Maximum number of pages over which a server may spread the listing of one directory. */
+const pagesMax = 1000;
 
-/** A link of a page, and whether it leads to the next part of the same list (`rel="next"`). */
+/** A link on a page, and whether it leads to the next page of the same listing (`rel="next"`). */
 interface Anchor {
-  readonly to: string;
+  readonly href: string;
   readonly isNext: boolean;
 }
 
-/** A page of a listing: its links, and the address that answered. */
-interface Part {
+/** A page of a listing: its links, and its URL after redirects. */
+interface ListingPage {
   readonly anchors: readonly Anchor[];
-  readonly at: string;
+  readonly url: string;
 }
 
-function anchorsOf(html: string, page: string): readonly Anchor[] {
+function parseAnchors(html: string, page: string): readonly Anchor[] {
   const anchors: Anchor[] = [];
   let base = page;
   const parser = new Parser({
@@ -38,14 +38,14 @@ function anchorsOf(html: string, page: string): readonly Anchor[] {
         base = new URL(href, page).href;
       const isNext = /\bnext\b/i.test(rel);
       if ((name !== "a" && !(name === "link" && isNext)) || href === undefined) return;
-      if (URL.canParse(href, base)) anchors.push({ to: new URL(href, base).href, isNext });
+      if (URL.canParse(href, base)) anchors.push({ href: new URL(href, base).href, isNext });
     },
   });
   parser.end(html);
   return anchors;
 }
 
-function decoded(segment: string): string | undefined {
+function tryDecode(segment: string): string | undefined {
   try {
     return decodeURIComponent(segment);
   } catch {
@@ -53,23 +53,23 @@ function decoded(segment: string): string | undefined {
   }
 }
 
-/** Path components of an address, unescaped so that they can be compared; `undefined` if not UTF-8. */
-const namesOf = (url: string): (string | undefined)[] =>
-  new URL(url).pathname.split("/").map(decoded);
+/** Path components of a URL, unescaped so that they can be compared; `undefined` for one that is not UTF-8. */
+const pathSegments = (url: string): (string | undefined)[] =>
+  new URL(url).pathname.split("/").map(tryDecode);
 
 /** A link to an entry directly below a page: its name, with `/` after a directory, or why that is invalid. */
-type Linked = { readonly name: string } | { readonly text: string; readonly fault: string };
+type ChildLink = { readonly name: string } | { readonly text: string; readonly fault: string };
 
-function below(page: string, link: string): Linked | undefined {
-  const above = namesOf(page).slice(0, -1);
-  const names = namesOf(link);
+function childLink(page: string, link: string): ChildLink | undefined {
+  const parent = pathSegments(page).slice(0, -1);
+  const names = pathSegments(link);
   const { origin, search, hash, pathname } = new URL(link);
-  const isBelow = origin === new URL(page).origin && above.every((name, i) => names[i] === name);
+  const isBelow = origin === new URL(page).origin && parent.every((name, i) => names[i] === name);
   if (!isBelow || search !== "" || hash !== "") return undefined;
-  const rest = names.slice(above.length);
+  const rest = names.slice(parent.length);
   const isDirectory = rest.length === 2 && rest[1] === "";
   if (rest[0] === "" || (rest.length !== 1 && !isDirectory)) return undefined;
-  const text = pathname.split("/")[above.length] ?? "";
+  const text = pathname.split("/")[parent.length] ?? "";
   const [name] = rest;
   if (name === undefined) return { text, fault: "the name is not UTF-8" };
   const fault = nameFault(name);
@@ -77,62 +77,66 @@ function below(page: string, link: string): Linked | undefined {
   return { name: isDirectory ? `${name}/` : name };
 }
 
-function isSamePath(one: string, other: string): boolean {
-  const [a, b] = [new URL(one), new URL(other)];
+function isSamePath(first: string, second: string): boolean {
+  const [a, b] = [new URL(first), new URL(second)];
   return a.origin === b.origin && a.pathname === b.pathname;
 }
 
 /** Returns a name that fits into a tree. Others are omitted: a listing that links to itself would never end. */
-function nameIn(path: string, linked: Linked, { onOmitted }: Progress): string | undefined {
-  if (!("name" in linked)) {
-    onOmitted?.(`${path}/${linked.text}`, linked.fault);
+function validName(path: string, child: ChildLink, { onOmitted }: Progress): string | undefined {
+  if (!("name" in child)) {
+    onOmitted?.(`${path}/${child.text}`, child.fault);
     return undefined;
   }
-  const full = `${path === "" ? "" : `${path}/`}${linked.name.replace(/\/$/, "")}`;
-  if (parsePath(full).ok) return linked.name;
+  const full = `${path === "" ? "" : `${path}/`}${child.name.replace(/\/$/, "")}`;
+  if (parsePath(full).ok) return child.name;
   onOmitted?.(`${full.slice(0, 200)}…`, "the path is too long, or too deep");
   return undefined;
 }
 
 /** Yields the entries that a page lists, and reports those that a tree cannot hold. */
-function* namesIn({ anchors, at }: Part, path: string, progress: Progress): Generator<string> {
-  for (const { to } of anchors) {
-    const linked = below(at, to);
-    const name = linked && nameIn(path, linked, progress);
+function* entryNames(
+  { anchors, url }: ListingPage,
+  path: string,
+  progress: Progress,
+): Generator<string> {
+  for (const { href } of anchors) {
+    const child = childLink(url, href);
+    const name = child && validName(path, child, progress);
     if (name !== undefined) yield name;
   }
 }
 
 /** The directories of a web server, read from its listings. */
 export class HttpSource implements Source {
-  readonly #reach: Reach;
+  readonly #guard: Reach;
   readonly #url: string;
 
-  constructor(reach: Reach) {
-    this.#reach = reach;
-    this.#url = `${reach.url.replace(/\/+$/, "")}/`;
+  constructor(guard: Reach) {
+    this.#guard = guard;
+    this.#url = `${guard.url.replace(/\/+$/, "")}/`;
   }
 
   async bring(work: string, progress: Progress): Promise<string> {
-    const web = new Web(this.#reach, progress);
+    const web = new Web(this.#guard, progress);
     try {
       const staging = await Staging.open(work);
-      let left = await this.#list(web, [""], progress);
-      for (let count = 0; left.size > 0; ) {
-        count += left.size;
-        if (count > limits.changesMax) throw this.#tooMany();
+      let files = await this.#listRecursively(web, [""], progress);
+      for (let count = 0; files.size > 0; ) {
+        count += files.size;
+        if (count > limits.changesMax) throw this.#tooManyPathsError();
         // Some servers list directories like files.
         const directories: string[] = [];
-        await parallel(left, atOnceMax, async (path) => {
-          const isThere = await web
+        await parallel(files, atOnceMax, async (path) => {
+          const exists = await web
             .keep(addressBelow(this.#url, path), { staging, path })
             .catch((error: unknown) => {
               if (!(error instanceof DirectoryError)) throw error;
               return directories.push(path) > 0;
             });
-          if (!isThere) progress.onOmitted?.(path, "it is listed, but does not exist");
+          if (!exists) progress.onOmitted?.(path, "it is listed, but does not exist");
         });
-        left = await this.#list(web, directories, progress);
+        files = await this.#listRecursively(web, directories, progress);
       }
       return await staging.finish();
     } finally {
@@ -140,20 +144,24 @@ export class HttpSource implements Source {
     }
   }
 
-  #tooMany(): SourceError {
+  #tooManyPathsError(): SourceError {
     return new SourceError(`${this.#url} has more than ${limits.changesMax} paths`);
   }
 
   /** Returns the files in these directories, and in those below them. */
-  async #list(web: Web, directories: readonly string[], progress: Progress): Promise<Set<string>> {
+  async #listRecursively(
+    web: Web,
+    directories: readonly string[],
+    progress: Progress,
+  ): Promise<Set<string>> {
     const files = new Set<string>();
-    const left = [...directories];
-    for (let i = 0, path = left[0]; path !== undefined; i++, path = left[i]) {
-      if (i > limits.changesMax || files.size > limits.changesMax) throw this.#tooMany();
+    const queue = [...directories];
+    for (let i = 0, path = queue[0]; path !== undefined; i++, path = queue[i]) {
+      if (i > limits.changesMax || files.size > limits.changesMax) throw this.#tooManyPathsError();
       const prefix = path === "" ? "" : `${path}/`;
-      for (const name of await this.#listing(web, path, progress)) {
+      for (const name of await this.#listDirectory(web, path, progress)) {
         const full = prefix + name.replace(/\/$/, "");
-        if (name.endsWith("/")) left.push(full);
+        if (name.endsWith("/")) queue.push(full);
         else files.add(full);
       }
     }
@@ -161,44 +169,46 @@ export class HttpSource implements Source {
   }
 
   /** Returns the entries of a directory. Throws if a listed one is missing: its content would be deleted. */
-  async #listing(web: Web, path: string, progress: Progress): Promise<ReadonlySet<string>> {
+  async #listDirectory(web: Web, path: string, progress: Progress): Promise<ReadonlySet<string>> {
     const page = `${addressBelow(this.#url, path).replace(/\/+$/, "")}/`;
     const names = new Set<string>();
-    for await (const part of this.#parts(web, page, path === "")) {
-      for (const name of namesIn(part, path, progress)) names.add(name);
+    for await (const listingPage of this.#fetchPages(web, page, path === "")) {
+      for (const name of entryNames(listingPage, path, progress)) names.add(name);
       if (names.size > limits.changesMax)
         throw new SourceError(`${page} has more than ${limits.changesMax} paths`);
     }
-    const twice = [...names].find((name) => names.has(`${name}/`));
-    if (twice !== undefined)
-      throw new SourceError(`${page} lists ${twice} as a file and as a directory`);
+    const ambiguous = [...names].find((name) => names.has(`${name}/`));
+    if (ambiguous !== undefined)
+      throw new SourceError(`${page} lists ${ambiguous} as a file and as a directory`);
     return names;
   }
 
-  /** Yields the parts of a long listing, each of which links to the next one. */
-  async *#parts(web: Web, first: string, isTop: boolean): AsyncGenerator<Part> {
+  /** Yields the pages of a long listing, each of which links to the next. */
+  async *#fetchPages(web: Web, first: string, isRoot: boolean): AsyncGenerator<ListingPage> {
     let page = first;
-    for (let parts = 0; parts < partsMax; parts++) {
-      const part = await this.#page(web, page, isTop);
-      yield part;
-      const next = part.anchors.find(({ to, isNext }) => isNext && isSamePath(to, part.at));
+    for (let count = 0; count < pagesMax; count++) {
+      const listingPage = await this.#fetchPage(web, page, isRoot);
+      yield listingPage;
+      const next = listingPage.anchors.find(
+        ({ href, isNext }) => isNext && isSamePath(href, listingPage.url),
+      );
       if (next === undefined) return;
-      page = next.to;
+      page = next.href;
     }
-    throw new SourceError(`${first} has more than ${partsMax} parts`);
+    throw new SourceError(`${first} has more than ${pagesMax} parts`);
   }
 
-  async #page(web: Web, page: string, isTop: boolean): Promise<Part> {
-    const found = await web.document(page, pageBytesMax);
-    if (found === undefined && isTop) throw new SourceError(`${page}: nothing is there`);
-    if (found === undefined)
+  async #fetchPage(web: Web, page: string, isRoot: boolean): Promise<ListingPage> {
+    const document = await web.document(page, pageBytesMax);
+    if (document === undefined && isRoot) throw new SourceError(`${page}: nothing is there`);
+    if (document === undefined)
       throw new SourceError(`${page} is listed, but does not exist; the source may be updating`);
-    if (found.type !== "text/html") throw new SourceError(`${page} is not a directory listing`);
-    return { anchors: anchorsOf(found.bytes.toString(), found.url), at: found.url };
+    if (document.type !== "text/html") throw new SourceError(`${page} is not a directory listing`);
+    return { anchors: parseAnchors(document.bytes.toString(), document.url), url: document.url };
   }
 
   async witness(claims: readonly Claim[]): Promise<readonly Mismatch[]> {
-    const web = new Web(this.#reach);
+    const web = new Web(this.#guard);
     try {
       return await web.witness(claims, (path) => addressBelow(this.#url, path));
     } finally {

@@ -28,76 +28,76 @@ import type { Staging, Validator } from "../staging.ts";
 
 export { atOnceMax, DirectoryError, type Expected };
 
-/** Attempts after which a request fails, if none of them brought new bytes. */
+/** Attempts after which a request fails, if none of them made progress. */
 const attemptsMax = 4;
-/** Bytes by which a broken transfer must have grown to count as progress. */
+/** Bytes by which an interrupted transfer must have grown to count as progress. */
 const progressBytes = 1024 * 1024;
-/** Half of the longest pause after the first attempt, milliseconds. It doubles with every attempt. */
-const pauseMs = 250;
-/** Age from which the date of a file tells it apart from later versions, milliseconds. */
+/** Base of the exponential backoff in milliseconds: half of the longest delay after the first attempt. */
+const backoffBaseMs = 250;
+/** Age in milliseconds from which a file's date distinguishes it from later versions. */
 const settledMs = 2000;
-/** Pauses that are longer are told, milliseconds. */
-const toldMs = 10_000;
-/** Longest time that a server may ask an importer to wait, milliseconds. */
+/** Delays longer than this many milliseconds are reported to the user. */
+const reportedDelayMs = 10_000;
+/** Longest `Retry-After` that an import accepts, milliseconds. */
 const waitMsMax = 15 * 60_000;
-/** The same for a writer's check, which others wait for. It is repeated later. */
+/** The same for a writer's check, which others wait for. A failed check is repeated later. */
 const checkWaitMsMax = 30_000;
 
 /** A page or index of an archive. */
 export interface Document {
   readonly bytes: Buffer;
   readonly type: string;
-  /** The address that answered, after redirects. Links on a page are relative to it. */
+  /** The URL after redirects. Links on a page are relative to it. */
   readonly url: string;
 }
 
-/** Downloads from one archive over HTTP. Repeats what fails in passing, and decodes what a server compresses unasked. */
+/** Downloads from one archive over HTTP. Retries transient failures, and decodes unrequested content encodings. */
 export class Web {
   readonly #requests: Requests;
   readonly #progress: Progress;
   readonly #waitMsMax: number;
-  #isForbiddenTold = false;
+  #hasReportedForbidden = false;
 
   /** `progress`: absent for a writer's check. */
-  constructor(reach: Reach, progress?: Progress) {
-    this.#requests = new Requests(reach);
+  constructor(guard: Reach, progress?: Progress) {
+    this.#requests = new Requests(guard);
     this.#progress = progress ?? {};
     this.#waitMsMax = progress === undefined ? checkWaitMsMax : waitMsMax;
   }
 
   /** Returns `undefined` if the resource does not exist (404, 410). Throws {@link SourceError} for other errors. */
-  async #get(url: string, asked: Asked = {}): Promise<Answer | undefined> {
-    const answer = await this.#requests.ask(url, asked);
-    const { statusCode } = answer;
-    if (statusCode === 200 || (statusCode === 206 && asked.headers?.["range"] !== undefined))
-      return answer;
-    await answer.body.dump();
+  async #get(url: string, options: Asked = {}): Promise<Answer | undefined> {
+    const response = await this.#requests.ask(url, options);
+    const { statusCode } = response;
+    if (statusCode === 200 || (statusCode === 206 && options.headers?.["range"] !== undefined))
+      return response;
+    await response.body.dump();
     if (statusCode === 404 || statusCode === 410) return undefined;
     throw new StatusError(url, statusCode);
   }
 
-  /** Repeats `work` after failures that may pass. `progressed` tells whether an attempt was of use. */
-  async #again<T>(work: () => Promise<T>, progressed = (): boolean => false): Promise<T> {
+  /** Retries `work` after transient failures. The attempt count restarts whenever `progressed` returns true. */
+  async #withRetries<T>(work: () => Promise<T>, progressed = (): boolean => false): Promise<T> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await work();
       } catch (error) {
         if (progressed()) attempt = 1;
         if (!(error instanceof PassingError) || attempt >= attemptsMax) throw error;
-        await this.#pause(error, attempt);
+        await this.#backOff(error, attempt);
       }
     }
   }
 
-  async #pause({ message, waitMs }: PassingError, attempt: number): Promise<void> {
-    const ms = waitMs ?? (0.5 + Math.random() / 2) * pauseMs * 2 ** attempt;
-    if (ms > this.#waitMsMax)
+  async #backOff({ message, waitMs }: PassingError, attempt: number): Promise<void> {
+    const delayMs = waitMs ?? (0.5 + Math.random() / 2) * backoffBaseMs * 2 ** attempt;
+    if (delayMs > this.#waitMsMax)
       throw new SourceError(
-        `${message}; it asks to come back in ${Math.ceil(ms / 60_000)} minutes`,
+        `${message}; it asks to come back in ${Math.ceil(delayMs / 60_000)} minutes`,
       );
-    if (ms > toldMs)
-      this.#progress.onNote?.(`${message}; trying again in ${Math.ceil(ms / 1000)} s`);
-    await sleep(ms);
+    if (delayMs > reportedDelayMs)
+      this.#progress.onNote?.(`${message}; trying again in ${Math.ceil(delayMs / 1000)} s`);
+    await sleep(delayMs);
   }
 
   /** Fetches a document of at most `max` bytes. */
@@ -106,13 +106,13 @@ export class Web {
     max: number,
     headers: Readonly<Record<string, string>> = {},
   ): Promise<Document | undefined> {
-    return this.#again(async () => {
-      const answer = await this.#get(url, { headers });
-      if (answer === undefined) return undefined;
-      const bytes = await readAll(piecesOf(answer), max, url);
+    return this.#withRetries(async () => {
+      const response = await this.#get(url, { headers });
+      if (response === undefined) return undefined;
+      const bytes = await readAll(piecesOf(response), max, url);
       this.#progress.onBytes?.(bytes.length);
-      const [type = ""] = String(answer.headers["content-type"] ?? "").split(";", 1);
-      return { bytes, type: type.trim().toLowerCase(), url: answer.url };
+      const [type = ""] = String(response.headers["content-type"] ?? "").split(";", 1);
+      return { bytes, type: type.trim().toLowerCase(), url: response.url };
     });
   }
 
@@ -131,72 +131,75 @@ export class Web {
       staging.keep(path);
       return true;
     }
-    const known = hashIn(expected) === undefined ? await staging.validatorOf(path) : undefined;
-    if (known !== undefined && (await this.#isUnchanged(url, known))) {
+    const stored = hashIn(expected) === undefined ? await staging.validatorOf(path) : undefined;
+    if (stored !== undefined && (await this.#isUnchanged(url, stored))) {
       staging.keep(path);
       return true;
     }
-    const isThere = await staging.place(path, (part) => this.#save(url, part, expected));
-    if (isThere) this.#progress.onFile?.(path);
-    return isThere;
+    const exists = await staging.place(path, (temporary) => this.#save(url, temporary, expected));
+    if (exists) this.#progress.onFile?.(path);
+    return exists;
   }
 
   /** Sends a HEAD request and compares the entity tag, modification date and size with the stored ones. */
-  async #isUnchanged(url: string, known: Validator): Promise<boolean> {
-    if (known.etag === undefined && known.modified === undefined) return false;
-    const answer = await this.#get(url, { method: "HEAD" }).catch(() => undefined);
-    await answer?.body.dump();
-    if (answer === undefined) return false;
-    const { etag, modified, size } = saidOf(answer);
+  async #isUnchanged(url: string, stored: Validator): Promise<boolean> {
+    if (stored.etag === undefined && stored.modified === undefined) return false;
+    const response = await this.#get(url, { method: "HEAD" }).catch(() => undefined);
+    await response?.body.dump();
+    if (response === undefined) return false;
+    const { etag, modified, size } = validatorsOf(response);
     return (
-      etag === known.etag && modified === known.modified && (size ?? known.size) === known.size
+      etag === stored.etag && modified === stored.modified && (size ?? stored.size) === stored.size
     );
   }
 
-  /** Writes a resource to a file, and returns what the server said of it; `undefined` if it does not exist. */
-  async #save(url: string, part: string, expected: Expected): Promise<Validator | undefined> {
+  /** Writes a resource to a file, and returns its validators; `undefined` if it does not exist. */
+  async #save(url: string, temporary: string, expected: Expected): Promise<Validator | undefined> {
     const onBytes = (bytes: number): void => this.#progress.onBytes?.(bytes);
-    const download = await Download.open(part, { url, expected, onBytes });
-    let most = 0;
+    const download = await Download.open(temporary, { url, expected, onBytes });
+    let bestLength = 0;
     const progressed = (): boolean => {
-      const isMore = download.length >= most + progressBytes;
-      if (isMore) most = download.length;
-      return isMore;
+      const hasGrown = download.length >= bestLength + progressBytes;
+      if (hasGrown) bestLength = download.length;
+      return hasGrown;
     };
     try {
-      const answer = await this.#again(async () => {
-        const asked = { ...download.asked, isFile: true };
-        const got = await this.#get(url, asked).catch((error: unknown) => {
+      const finalResponse = await this.#withRetries(async () => {
+        const options = { ...download.asked, isFile: true };
+        const response = await this.#get(url, options).catch((error: unknown) => {
           if (this.#isMissing(url, error)) return undefined;
           if (!(error instanceof StatusError) || error.status !== 416) throw error;
-          // The rest that was asked for does not exist.
+          // The requested range does not exist.
           download.forget();
           throw new PassingError(error.message);
         });
-        if (got !== undefined) await download.take(got);
-        return got;
+        if (response !== undefined) await download.take(response);
+        return response;
       }, progressed);
-      if (answer === undefined) return undefined;
+      if (finalResponse === undefined) return undefined;
       download.check();
-      const { etag, modified } = saidOf(answer);
-      const ms = Date.parse(modified ?? "");
-      if (!Number.isNaN(ms)) await utimes(part, new Date(), new Date(ms));
+      const { etag, modified } = validatorsOf(finalResponse);
+      const modifiedMs = Date.parse(modified ?? "");
+      if (!Number.isNaN(modifiedMs)) await utimes(temporary, new Date(), new Date(modifiedMs));
       const size = download.length;
       // Within the same second, the file may change once more under the same date (RFC 9110 §8.8.2.2). Many servers make
       // the entity tag from the date too.
-      const isSettled = !(Date.parse(String(answer.headers["date"])) - ms < settledMs);
+      const isSettled = !(
+        Date.parse(String(finalResponse.headers["date"])) - modifiedMs <
+        settledMs
+      );
       return isSettled ? { etag, modified, size } : { size };
     } finally {
       await download.close();
     }
   }
 
-  /** Object stores answer 403 for what is missing, unless the reader may list them. */
+  /** Object stores return 403 for a missing file, unless the client may list the bucket. */
   #isMissing(url: string, error: unknown): boolean {
     if (!(error instanceof StatusError) || error.status !== 403) return false;
-    if (!this.#isForbiddenTold)
+    if (!this.#hasReportedForbidden)
       this.#progress.onNote?.(`${url}: HTTP 403; such files count as missing`);
-    this.#isForbiddenTold = true;
+    this.#hasReportedForbidden = true;
     return true;
   }
 
@@ -205,12 +208,12 @@ export class Web {
     url: string,
     max: number,
   ): Promise<{ readonly digest: Digest; readonly size: number } | undefined> {
-    return this.#again(async () => {
-      const answer = await this.#get(url);
-      if (answer === undefined) return undefined;
+    return this.#withRetries(async () => {
+      const response = await this.#get(url);
+      if (response === undefined) return undefined;
       const hash = createHash("sha256");
       let size = 0;
-      for await (const piece of piecesOf(answer)) {
+      for await (const piece of piecesOf(response)) {
         size += piece.length;
         hash.update(piece);
         if (size > max) break;
@@ -224,16 +227,17 @@ export class Web {
     claims: readonly Claim[],
     urlOf: (path: string) => string | undefined,
   ): Promise<readonly Mismatch[]> {
-    const doubts: Mismatch[] = [];
+    const mismatches: Mismatch[] = [];
     await parallel(claims, atOnceMax, async ({ path, leaf }) => {
       const url = urlOf(path);
       if (url === undefined || leaf.kind !== "file" || leaf.executable)
-        return void doubts.push(foreign(path));
-      const found = await this.digest(url, leaf.size);
-      if (found === undefined) doubts.push(missing(path));
-      else if (found.digest !== leaf.digest || found.size !== leaf.size) doubts.push(differs(path));
+        return void mismatches.push(foreign(path));
+      const actual = await this.digest(url, leaf.size);
+      if (actual === undefined) mismatches.push(missing(path));
+      else if (actual.digest !== leaf.digest || actual.size !== leaf.size)
+        mismatches.push(differs(path));
     });
-    return doubts;
+    return mismatches;
   }
 
   close(): Promise<void> {
@@ -241,34 +245,34 @@ export class Web {
   }
 }
 
-/** An answer that is neither the resource nor its absence. */
+/** A response that neither delivers the resource nor reports it as missing. */
 class StatusError extends SourceError {
   readonly status: number;
 
   constructor(url: string, status: number) {
-    const next = {
+    const hint = {
       401: "; it asks for a password: https://USER:PASSWORD@HOST/…, or a line in ~/.netrc",
       403: " (forbidden)",
     }[status];
-    super(`${url}: HTTP ${status}${next ?? ""}`);
+    super(`${url}: HTTP ${status}${hint ?? ""}`);
     this.status = status;
   }
 }
 
-function saidOf({ headers }: Answer): Partial<Validator> {
-  const one = (name: string): string | undefined => {
+function validatorsOf({ headers }: Answer): Partial<Validator> {
+  const header = (name: string): string | undefined => {
     const value = headers[name];
     return typeof value === "string" ? value : undefined;
   };
-  const length = one("content-length");
+  const length = header("content-length");
   return {
-    etag: one("etag"),
-    modified: one("last-modified"),
+    etag: header("etag"),
+    modified: header("last-modified"),
     ...(length === undefined ? {} : { size: Number(length) }),
   };
 }
 
-/** Returns the address of a path below `base`. */
+/** Returns the URL of a path below `base`. */
 export function addressBelow(base: string, path: string): string {
   return `${base.replace(/\/+$/, "")}/${path.split("/").map(encodeURIComponent).join("/")}`;
 }

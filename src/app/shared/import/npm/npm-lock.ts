@@ -4,7 +4,9 @@ import * as v from "valibot";
 import { savedText } from "../../../../core/base/index.ts";
 import { SourceError } from "../source.ts";
 
-/** A version, with the hashes that a lock file gives; or the kind of address from which one installs the package. */
+/**
+ * A version, with the hashes that a lock file gives; or, for a package from outside the registry, its kind of origin.
+ */
 export type Wanted =
   | {
       readonly version: string;
@@ -14,8 +16,8 @@ export type Wanted =
     }
   | { readonly elsewhere: string };
 
-/** Package names and what is wanted of them; nothing means all versions. */
-export type Selection = Iterable<readonly [name: string, wanted: readonly Wanted[]]>;
+/** Package names and their requested versions; an empty list means all versions. */
+export type Selection = Iterable<readonly [name: string, requests: readonly Wanted[]]>;
 
 const text = v.optional(v.string());
 const dependencies = v.optional(v.record(v.string(), v.string()), {});
@@ -24,7 +26,10 @@ const lockFile = v.object({
   packages: v.record(
     v.string(),
     v.object({
-      ...{ name: text, version: text, resolved: text, integrity: text },
+      name: text,
+      version: text,
+      resolved: text,
+      integrity: text,
       link: v.optional(v.boolean()),
       inBundle: v.optional(v.boolean()),
       dependencies,
@@ -41,10 +46,10 @@ export async function readLock(file: string): Promise<Selection> {
   const bytes = await readFile(file).catch(() => {
     throw new SourceError(`cannot read ${file}`);
   });
-  return selectionOfLock(savedText(bytes, file), file);
+  return parseLock(savedText(bytes, file), file);
 }
 
-function selectionOfLock(json: string, file: string): Selection {
+function parseLock(json: string, file: string): Selection {
   let value: unknown;
   try {
     value = JSON.parse(json);
@@ -57,32 +62,32 @@ function selectionOfLock(json: string, file: string): Selection {
       `${file} is not a package-lock.json of version 2 or 3; make it with npm 7 or newer`,
     );
   const { packages } = parsed.output;
-  const tarballs = tarballsAskedFor(packages);
+  const tarballs = directTarballUrls(packages);
   const selection = new Map<string, Wanted[]>();
-  for (const [place, one] of Object.entries(packages)) {
-    const at = place.lastIndexOf("node_modules/");
-    const wanted = at < 0 ? undefined : wantedOf(one, tarballs);
-    if (wanted === undefined) continue;
-    const name = one.name ?? place.slice(at + "node_modules/".length);
-    const known = selection.get(name) ?? [];
-    selection.set(name, known);
-    if (!known.some((other) => isDeepStrictEqual(other, wanted))) known.push(wanted);
+  for (const [installPath, installed] of Object.entries(packages)) {
+    const index = installPath.lastIndexOf("node_modules/");
+    const request = index < 0 ? undefined : toRequest(installed, tarballs);
+    if (request === undefined) continue;
+    const name = installed.name ?? installPath.slice(index + "node_modules/".length);
+    const requests = selection.get(name) ?? [];
+    selection.set(name, requests);
+    if (!requests.some((other) => isDeepStrictEqual(other, request))) requests.push(request);
   }
   return selection;
 }
 
-/** Addresses that packages give in place of a version. npm writes them into the lock file as they are. */
-function tarballsAskedFor(packages: Packages): ReadonlySet<string> {
-  const asked = Object.values(packages).flatMap((one) =>
-    [one.dependencies, one.devDependencies, one.optionalDependencies].flatMap((some) =>
-      Object.values(some),
+/** Tarball URLs that packages give instead of a version. npm copies them into the lock file verbatim. */
+function directTarballUrls(packages: Packages): ReadonlySet<string> {
+  const specs = Object.values(packages).flatMap((installed) =>
+    [installed.dependencies, installed.devDependencies, installed.optionalDependencies].flatMap(
+      (group) => Object.values(group),
     ),
   );
-  return new Set(asked.filter((spec) => /^https?:/.test(spec)));
+  return new Set(specs.filter((spec) => /^https?:/.test(spec)));
 }
 
-function wantedOf(one: Installed, tarballs: ReadonlySet<string>): Wanted | undefined {
-  const { link, inBundle, resolved = "", version, integrity } = one;
+function toRequest(installed: Installed, tarballs: ReadonlySet<string>): Wanted | undefined {
+  const { link, inBundle, resolved = "", version, integrity } = installed;
   if (link === true) return { elsewhere: "link" };
   if (inBundle === true) return { elsewhere: "bundle" };
   const [, scheme = "https"] = /^([a-z][a-z+]*):/.exec(resolved) ?? [];

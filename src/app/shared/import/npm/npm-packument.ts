@@ -4,17 +4,17 @@ import ssri from "ssri";
 import * as v from "valibot";
 import { SourceError } from "../source.ts";
 
-/** The named keys come first in what is published, in this order. Writers of earlier releases expect that. */
-const manifest = v.looseObject({
+/** The listed keys come first in the published JSON, in this order. Writers of earlier releases expect that. */
+const manifestSchema = v.looseObject({
   dist: v.looseObject({ tarball: v.string(), integrity: v.optional(v.unknown()) }),
 });
-/** What a registry says about a version. */
-type Manifest = v.InferOutput<typeof manifest>;
+/** A registry's metadata for one version. */
+type Manifest = v.InferOutput<typeof manifestSchema>;
 
-const anything = v.record(v.string(), v.unknown());
+const anyRecord = v.record(v.string(), v.unknown());
 
 /** Returns a function that keeps the entries of a record whose values fit a schema. */
-function valid<T>(schema: v.GenericSchema<unknown, T>) {
+function keepValid<T>(schema: v.GenericSchema<unknown, T>) {
   return (record: Readonly<Record<string, unknown>>): Record<string, T> =>
     Object.fromEntries(
       Object.entries(record).flatMap(([key, value]) => {
@@ -25,27 +25,27 @@ function valid<T>(schema: v.GenericSchema<unknown, T>) {
 }
 
 /** The published fields of a packument. Others (counts, readme, internals) change too often to be compared. */
-const packument = v.object({
+const packumentSchema = v.object({
   name: v.string(),
   "dist-tags": v.optional(v.record(v.string(), v.string()), {}),
-  // Nobody can install a version without a tarball. Old registries have some.
-  versions: v.pipe(v.optional(anything, {}), v.transform(valid(manifest))),
+  // A version without a tarball cannot be installed. Old registries have some.
+  versions: v.pipe(v.optional(anyRecord, {}), v.transform(keepValid(manifestSchema))),
   // `unpublished` is an object.
-  time: v.optional(v.pipe(anything, v.transform(valid(v.string())))),
+  time: v.optional(v.pipe(anyRecord, v.transform(keepValid(v.string())))),
 });
-export type Packument = v.InferOutput<typeof packument>;
+export type Packument = v.InferOutput<typeof packumentSchema>;
 
-/** Reads a packument. Throws {@link SourceError} if it is none. */
-export function readPackument(text: string, what: string): Packument {
+/** Parses a packument (npm's metadata document for a package). Throws {@link SourceError} if it is malformed. */
+export function readPackument(text: string, label: string): Packument {
   let json: unknown;
   try {
     json = JSON.parse(text);
   } catch {
-    throw new SourceError(`${what} is not JSON`);
+    throw new SourceError(`${label} is not JSON`);
   }
-  const parsed = v.safeParse(packument, json);
+  const parsed = v.safeParse(packumentSchema, json);
   if (!parsed.success)
-    throw new SourceError(`${what} is not a packument: ${parsed.issues[0].message}`);
+    throw new SourceError(`${label} is not a packument: ${parsed.issues[0].message}`);
   return parsed.output;
 }
 
@@ -58,89 +58,101 @@ function select<T>(
 }
 
 /** Reduces a packument to some versions. `latest` must name one of them, because clients fail without it. */
-export function partOf(all: Packument, versions: ReadonlySet<string>): Packument {
-  const tags = select(all["dist-tags"], (version) => versions.has(version));
+export function partOf(upstream: Packument, versions: ReadonlySet<string>): Packument {
+  const tags = select(upstream["dist-tags"], (version) => versions.has(version));
   const latest = tags["latest"] ?? newestOf(versions);
-  const chosen = Object.entries(all.versions).filter(([version]) => versions.has(version));
+  const chosen = Object.entries(upstream.versions).filter(([version]) => versions.has(version));
   return {
-    name: all.name,
+    name: upstream.name,
     "dist-tags": latest === undefined ? tags : { ...tags, latest },
     versions: Object.fromEntries(
-      chosen.map(([version, one]) => [version, published(all.name, version, one)]),
+      chosen.map(([version, manifest]) => [
+        version,
+        withTreeName(upstream.name, version, manifest),
+      ]),
     ),
-    ...(all.time && { time: select(all.time, (_, version) => versions.has(version)) }),
+    ...(upstream.time && { time: select(upstream.time, (_, version) => versions.has(version)) }),
   };
 }
 
 /** Returns the newest version. A pre-release counts only if there is nothing else. */
 function newestOf(versions: Iterable<string>): string | undefined {
-  const known = [...versions].filter((version) => semver.valid(version, true) !== null);
-  return semver.maxSatisfying(known, "*", true) ?? semver.rsort(known, true)[0];
+  const valid = [...versions].filter((version) => semver.valid(version, true) !== null);
+  return semver.maxSatisfying(valid, "*", true) ?? semver.rsort(valid, true)[0];
 }
 
-/** Whether a published packument is part of the registry's: it has no other field, and no field twice. */
-export function isPart(text: string, all: Packument): boolean {
-  const part = readPackument(text, "what was published");
-  if (JSON.stringify(part) !== text || part.name !== all.name) return false;
-  const { latest, ...tags } = part["dist-tags"];
+/** Whether a published packument is a subset of the registry's: it has no other field, and no field twice. */
+export function isPart(text: string, upstream: Packument): boolean {
+  const subset = readPackument(text, "what was published");
+  if (JSON.stringify(subset) !== text || subset.name !== upstream.name) return false;
+  const { latest, ...tags } = subset["dist-tags"];
   return (
-    Object.values(part["dist-tags"]).every((version) => Object.hasOwn(part.versions, version)) &&
-    agrees(tags, all["dist-tags"]) &&
-    (latest === undefined || isLatest(latest, part, all)) &&
-    agrees(part.versions, all.versions, (one, other, version) =>
-      [other, published(all.name, version, other)].some((form) => isDeepStrictEqual(one, form)),
+    Object.values(subset["dist-tags"]).every((version) =>
+      Object.hasOwn(subset.versions, version),
     ) &&
-    agrees(part.time ?? {}, all.time ?? {})
+    isSubset(tags, upstream["dist-tags"]) &&
+    (latest === undefined || isLatest(latest, subset, upstream)) &&
+    isSubset(subset.versions, upstream.versions, (claimed, actual, version) =>
+      [actual, withTreeName(upstream.name, version, actual)].some((form) =>
+        isDeepStrictEqual(claimed, form),
+      ),
+    ) &&
+    isSubset(subset.time ?? {}, upstream.time ?? {})
   );
 }
 
-/** Whether `whole` has each entry of `some`, with the same value. */
-function agrees<T>(
-  some: Readonly<Record<string, T>>,
+/** Whether `whole` has each entry of `subset`, with the same value. */
+function isSubset<T>(
+  subset: Readonly<Record<string, T>>,
   whole: Readonly<Record<string, T>>,
-  isSame: (one: T, other: T, key: string) => boolean = isDeepStrictEqual,
+  isSame: (claimed: T, actual: T, key: string) => boolean = isDeepStrictEqual,
 ): boolean {
-  return Object.entries(some).every(([key, value]) => {
-    const other = Object.hasOwn(whole, key) ? whole[key] : undefined;
-    return other !== undefined && isSame(value, other, key);
+  return Object.entries(subset).every(([key, value]) => {
+    const actual = Object.hasOwn(whole, key) ? whole[key] : undefined;
+    return actual !== undefined && isSame(value, actual, key);
   });
 }
 
-/** Only where a part lacks the latest version may the tag name another: its newest. */
-function isLatest(latest: string, part: Packument, all: Packument): boolean {
-  const known = all["dist-tags"]["latest"];
-  if (latest === known) return true;
-  const isLeftOut = known === undefined || !Object.hasOwn(part.versions, known);
-  return isLeftOut && latest === newestOf(Object.keys(part.versions));
+/** The tag may name another version only if the subset lacks the latest one. It must then name the subset's newest. */
+function isLatest(latest: string, subset: Packument, upstream: Packument): boolean {
+  const upstreamLatest = upstream["dist-tags"]["latest"];
+  if (latest === upstreamLatest) return true;
+  const isOmitted = upstreamLatest === undefined || !Object.hasOwn(subset.versions, upstreamLatest);
+  return isOmitted && latest === newestOf(Object.keys(subset.versions));
 }
 
-/** The file name in a tarball's address, as hosts find it to point clients to their own copy. */
-const lastOf = (tarball: string): string => tarball.replace(/^.*\//, "");
+/** The file name in a tarball's URL, as hosts extract it to point clients to their own copy. */
+const lastSegment = (tarball: string): string => tarball.replace(/^.*\//, "");
 
 /**
- * Returns the name of a tarball in the tree. Registries may use any address, even one that ends alike for all versions;
- * the name is then the one that npm gives.
+ * Returns the name of a tarball in the tree. Registries may use any URL, even one with the same ending for all
+ * versions; the name is then the one that npm would give.
  */
 export function tarballName(name: string, version: string, tarball: string): string {
-  const file = URL.canParse(tarball) ? lastOf(new URL(tarball).pathname) : "";
+  const file = URL.canParse(tarball) ? lastSegment(new URL(tarball).pathname) : "";
   const isUsual = /^[\w.~+-]+\.tgz$/.test(file) && file.endsWith(`-${version}.tgz`);
-  return isUsual ? file : `${lastOf(name)}-${version}.tgz`;
+  return isUsual ? file : `${lastSegment(name)}-${version}.tgz`;
 }
 
-/** Adds the name in the tree to an address that ends otherwise. Servers never see what follows `#`. */
-function published(name: string, version: string, one: Manifest): Manifest {
-  const { tarball } = one.dist;
+/** Appends the name in the tree as a fragment, if the URL ends differently. Servers never see what follows `#`. */
+function withTreeName(name: string, version: string, manifest: Manifest): Manifest {
+  const { tarball } = manifest.dist;
   const file = tarballName(name, version, tarball);
-  if (lastOf(tarball) === file) return one;
-  return { ...one, dist: { ...one.dist, tarball: `${tarball.replace(/#.*/, "")}#/${file}` } };
+  if (lastSegment(tarball) === file) return manifest;
+  return {
+    ...manifest,
+    dist: { ...manifest.dist, tarball: `${tarball.replace(/#.*/, "")}#/${file}` },
+  };
 }
 
-/** Returns the address of a tarball in the tree, as this or an earlier release names it. */
-export function addressOf(all: Packument, file: string): string | undefined {
-  const versions = Object.entries(all.versions);
+/** Returns the registry's URL for a tarball in the tree, as this or an earlier release names it. */
+export function addressOf(upstream: Packument, file: string): string | undefined {
+  const versions = Object.entries(upstream.versions);
   const [, found] =
-    versions.find(([version, { dist }]) => tarballName(all.name, version, dist.tarball) === file) ??
-    versions.find(([, { dist }]) => lastOf(dist.tarball.replace(/[?#].*/, "")) === file) ??
+    versions.find(
+      ([version, { dist }]) => tarballName(upstream.name, version, dist.tarball) === file,
+    ) ??
+    versions.find(([, { dist }]) => lastSegment(dist.tarball.replace(/[?#].*/, "")) === file) ??
     [];
   return found?.dist.tarball;
 }

@@ -31,10 +31,10 @@ import {
 export { readLock } from "./npm-lock.ts";
 
 const packumentBytesMax = 256 * 1024 * 1024;
-/** Longest version, as semver bounds it. A part of a packument may name another one as the latest. */
+/** Maximum length of a version, as in semver. A reduced packument may name another one as the latest. */
 const versionBytesMax = 256;
-/** Names that a message lists. */
-const namedMax = 10;
+/** Maximum number of names that a message lists. */
+const listedMax = 10;
 
 /** Parses `name`, `name@version`, `name@tag` and `@scope/name@version`. */
 export function selectionOf(specs: readonly string[]): Selection {
@@ -56,7 +56,7 @@ function isPackageName(name: string): boolean {
   return /^(@[a-z0-9~_-][\w.~-]*\/)?[\w~-][\w.~-]*$/i.test(name);
 }
 
-interface Into {
+interface ImportContext {
   readonly web: Web;
   readonly staging: Staging;
   readonly progress: Progress;
@@ -64,36 +64,36 @@ interface Into {
 
 /** Some packages of an npm registry: packuments at `NAME/index.json`, tarballs at `NAME/-/FILE.tgz`. */
 export class NpmSource implements Source {
-  readonly #reach: Reach;
+  readonly #guard: Reach;
   readonly #url: string;
   readonly #selection: Selection;
-  /** The same registry, as the importer names it. */
-  readonly #known: string;
+  /** The URL under which the importer knows the same registry. */
+  readonly #importerUrl: string;
 
-  constructor(reach: Reach, selection: Selection, known = reach.url) {
-    this.#reach = reach;
-    this.#known = known.replace(/\/+$/, "");
-    this.#url = reach.url.replace(/\/+$/, "");
+  constructor(guard: Reach, selection: Selection, importerUrl = guard.url) {
+    this.#guard = guard;
+    this.#importerUrl = importerUrl.replace(/\/+$/, "");
+    this.#url = guard.url.replace(/\/+$/, "");
     this.#selection = selection;
   }
 
   async bring(work: string, progress: Progress): Promise<string> {
-    const selection = inRegistry(this.#selection, progress);
+    const selection = selectFromRegistry(this.#selection, progress);
     if (selection.size === 0)
       throw new SourceError(
         "name packages of the registry: --package NAME[@VERSION] …, or --lock package-lock.json",
       );
-    const web = new Web(this.#reach, progress);
+    const web = new Web(this.#guard, progress);
     try {
       const staging = await Staging.open(work);
       await parallel(selection, atOnceMax, async ([name, versions]) => {
-        const all = await this.#packument(web, name);
-        if (all === undefined && areElsewhere(versions, this.#url))
+        const upstream = await this.#fetchPackument(web, name);
+        if (upstream === undefined && isFromOtherRegistry(versions, this.#url))
           return progress.onNote?.(
             `left out, since the lock file has it from ${versions[0]?.host}: ${name}`,
           );
-        if (all === undefined) throw new SourceError(`${this.#url} has no package ${name}`);
-        await bringPackage({ web, staging, progress }, { name, all, asked: versions });
+        if (upstream === undefined) throw new SourceError(`${this.#url} has no package ${name}`);
+        await fetchPackage({ web, staging, progress }, { name, upstream, requests: versions });
       });
       return await staging.finish();
     } finally {
@@ -101,137 +101,149 @@ export class NpmSource implements Source {
     }
   }
 
-  async #packument(web: Web, name: string): Promise<Packument | undefined> {
+  async #fetchPackument(web: Web, name: string): Promise<Packument | undefined> {
     const url = `${this.#url}/${name.replace("/", "%2f")}`;
-    const found = await web.document(url, packumentBytesMax, { accept: "application/json" });
-    return found && readPackument(new TextDecoder().decode(found.bytes), url);
+    const document = await web.document(url, packumentBytesMax, { accept: "application/json" });
+    return document && readPackument(new TextDecoder().decode(document.bytes), url);
   }
 
-  /** Mirrors of a registry point to their own tarballs. Returns what the importer's one says instead. */
-  #asKnown(all: Packument): Packument {
-    const versions = Object.entries(all.versions).map(([version, one]) => {
-      const { tarball } = one.dist;
+  /** Mirrors of a registry point to their own tarballs. Rewrites the URLs to those of the importer's registry. */
+  #withImporterUrls(upstream: Packument): Packument {
+    const versions = Object.entries(upstream.versions).map(([version, manifest]) => {
+      const { tarball } = manifest.dist;
       const isOwn = tarball.startsWith(`${this.#url}/`);
-      const there = isOwn ? this.#known + tarball.slice(this.#url.length) : tarball;
-      return [version, { ...one, dist: { ...one.dist, tarball: there } }];
+      const url = isOwn ? this.#importerUrl + tarball.slice(this.#url.length) : tarball;
+      return [version, { ...manifest, dist: { ...manifest.dist, tarball: url } }];
     });
-    return { ...all, versions: Object.fromEntries(versions) };
+    return { ...upstream, versions: Object.fromEntries(versions) };
   }
 
-  async witness(claims: readonly Claim[], seen: UpdateContent): Promise<readonly Mismatch[]> {
-    const web = new Web(this.#reach);
-    const doubts: Mismatch[] = [];
-    const known = remembered((name) => this.#packument(web, name));
+  async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
+    const web = new Web(this.#guard);
+    const mismatches: Mismatch[] = [];
+    const getPackument = remembered((name) => this.#fetchPackument(web, name));
     try {
       await parallel(claims, atOnceMax, async (claim) => {
         const [, name = "", rest = ""] = /^(.+?)\/(index\.json|-\/[^/]+)$/.exec(claim.path) ?? [];
         if (claim.leaf.kind !== "file" || claim.leaf.executable || !isPackageName(name))
-          return void doubts.push(foreign(claim.path));
-        const upstream = await known(name);
-        if (upstream === undefined) return void doubts.push(missing(claim.path));
+          return void mismatches.push(foreign(claim.path));
+        const upstream = await getPackument(name);
+        if (upstream === undefined) return void mismatches.push(missing(claim.path));
         if (rest === "index.json") {
-          const text = Buffer.from(await seen.bytes(claim.path, bytesMax(upstream))).toString();
-          if (!isPart(text, upstream) && !isPart(text, this.#asKnown(upstream)))
-            doubts.push(differs(claim.path));
+          const text = Buffer.from(
+            await content.bytes(claim.path, publishedBytesMax(upstream)),
+          ).toString();
+          if (!isPart(text, upstream) && !isPart(text, this.#withImporterUrls(upstream)))
+            mismatches.push(differs(claim.path));
           return;
         }
         const url = addressOf(upstream, rest.slice("-/".length));
-        doubts.push(...(await web.witness([claim], () => url)));
+        mismatches.push(...(await web.witness([claim], () => url)));
       });
-      return doubts;
+      return mismatches;
     } finally {
       await web.close();
     }
   }
 }
 
-/** Whether a lock file names another registry for a package. npm writes its own one where it means any. */
-function areElsewhere(versions: readonly Version[], url: string): boolean {
-  const here = ["registry.npmjs.org", new URL(url).host, undefined];
-  return versions.length > 0 && versions.every(({ host }) => !here.includes(host));
+/** Whether a lock file names another registry for a package. npm writes its default registry to mean any registry. */
+function isFromOtherRegistry(versions: readonly Version[], url: string): boolean {
+  const sameRegistry = ["registry.npmjs.org", new URL(url).host, undefined];
+  return versions.length > 0 && versions.every(({ host }) => !sameRegistry.includes(host));
 }
 
 /** Length of the longest packument that an importer may publish. */
-function bytesMax(upstream: Packument): number {
+function publishedBytesMax(upstream: Packument): number {
   const whole = partOf(upstream, new Set(Object.keys(upstream.versions)));
   return Buffer.byteLength(JSON.stringify(whole)) + versionBytesMax;
 }
 
 /** Package name → versions with the hashes that a lock file gives; none means all versions. */
-type Chosen = ReadonlyMap<string, readonly Version[]>;
+type RegistrySelection = ReadonlyMap<string, readonly Version[]>;
 type Version = Extract<Wanted, { readonly version: string }>;
 
-/** Joins what is wanted of the same package. */
-function joined(selection: Selection): ReadonlyMap<string, readonly Wanted[]> {
-  const all = new Map<string, readonly Wanted[]>();
-  for (const [name, wanted] of selection) {
-    const known = all.get(name);
-    const isAll = wanted.length === 0 || known?.length === 0;
-    all.set(name, isAll ? [] : [...(known ?? []), ...wanted]);
+/** Merges the requests for the same package. */
+function mergeRequests(selection: Selection): ReadonlyMap<string, readonly Wanted[]> {
+  const merged = new Map<string, readonly Wanted[]>();
+  for (const [name, requests] of selection) {
+    const earlier = merged.get(name);
+    const isAll = requests.length === 0 || earlier?.length === 0;
+    merged.set(name, isAll ? [] : [...(earlier ?? []), ...requests]);
   }
-  return all;
+  return merged;
 }
 
-/** Leaves out what a lock file installs from elsewhere, and says so. */
-function inRegistry(selection: Selection, { onNote }: Progress): Chosen {
-  const chosen = new Map<string, readonly Version[]>();
-  const elsewhere: string[] = [];
-  for (const [name, wanted] of joined(selection)) {
-    const here = wanted.filter((one) => "version" in one);
-    if (wanted.length === 0 || here.length > 0) chosen.set(name, here);
-    const others = wanted.filter((one) => "elsewhere" in one);
-    elsewhere.push(...others.map((one) => `${name} (${one.elsewhere})`));
+/** Omits what a lock file installs from outside the registry, and reports it. */
+function selectFromRegistry(selection: Selection, { onNote }: Progress): RegistrySelection {
+  const selected = new Map<string, readonly Version[]>();
+  const external: string[] = [];
+  for (const [name, requests] of mergeRequests(selection)) {
+    const versions = requests.filter((request) => "version" in request);
+    if (requests.length === 0 || versions.length > 0) selected.set(name, versions);
+    const others = requests.filter((request) => "elsewhere" in request);
+    external.push(...others.map((request) => `${name} (${request.elsewhere})`));
   }
-  if (elsewhere.length > 0)
-    onNote?.(`left out, since they do not come from the registry: ${listed(elsewhere)}`);
-  return chosen;
+  if (external.length > 0)
+    onNote?.(`left out, since they do not come from the registry: ${formatNames(external)}`);
+  return selected;
 }
 
-function listed(names: readonly string[]): string {
-  const more = names.length - namedMax;
-  return `${names.slice(0, namedMax).join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+function formatNames(names: readonly string[]): string {
+  const more = names.length - listedMax;
+  return `${names.slice(0, listedMax).join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
 }
 
-interface Asked {
+interface PackageSelection {
   readonly name: string;
-  readonly all: Packument;
+  readonly upstream: Packument;
   /** Versions or tags; none means all versions. */
-  readonly asked: readonly Version[];
+  readonly requests: readonly Version[];
 }
 
-async function bringPackage(into: Into, { name, all, asked }: Asked): Promise<void> {
-  const brought = new Set<string>();
-  for (const [version, locked] of versionsOf({ name, all, asked })) {
-    const one = all.versions[version];
-    if (one === undefined) continue;
-    const path = `${name}/-/${tarballName(all.name, version, one.dist.tarball)}`;
-    const hashes = [integrityOf(one), ...locked].filter((hash) => hash !== undefined);
-    if (await bringTarball(into, { url: one.dist.tarball, path, hashes })) brought.add(version);
+async function fetchPackage(
+  context: ImportContext,
+  { name, upstream, requests }: PackageSelection,
+): Promise<void> {
+  const fetched = new Set<string>();
+  for (const [version, locked] of resolveVersions({ name, upstream, requests })) {
+    const manifest = upstream.versions[version];
+    if (manifest === undefined) continue;
+    const path = `${name}/-/${tarballName(upstream.name, version, manifest.dist.tarball)}`;
+    const hashes = [integrityOf(manifest), ...locked].filter((hash) => hash !== undefined);
+    if (await fetchTarball(context, { url: manifest.dist.tarball, path, hashes }))
+      fetched.add(version);
   }
-  if (brought.size === 0) return;
-  const part = partOf(all, brought);
-  const [here, there] = [part, all].map((one) => one["dist-tags"]["latest"]);
-  if (here !== there)
-    into.progress.onNote?.(
-      `${name}: latest names ${here} here, since ${there ?? "none"} is left out`,
+  if (fetched.size === 0) return;
+  const reduced = partOf(upstream, fetched);
+  const [latest, upstreamLatest] = [reduced, upstream].map(
+    (packument) => packument["dist-tags"]["latest"],
+  );
+  if (latest !== upstreamLatest)
+    context.progress.onNote?.(
+      `${name}: latest names ${latest} here, since ${upstreamLatest ?? "none"} is left out`,
     );
-  await into.staging.placeText(`${name}/index.json`, JSON.stringify(part));
+  await context.staging.placeText(`${name}/index.json`, JSON.stringify(reduced));
 }
 
 /** Returns the chosen versions, with the hashes of lock files. Throws {@link SourceError} if the registry lacks one. */
-function versionsOf({ name, all, asked }: Asked): ReadonlyMap<string, readonly string[]> {
-  const known = Object.keys(all.versions);
-  if (known.length === 0)
+function resolveVersions({
+  name,
+  upstream,
+  requests,
+}: PackageSelection): ReadonlyMap<string, readonly string[]> {
+  const available = Object.keys(upstream.versions);
+  if (available.length === 0)
     throw new SourceError(`the registry has no version of ${name}; it may have been unpublished`);
-  if (asked.length === 0) return new Map(known.map((version) => [version, []]));
+  if (requests.length === 0) return new Map(available.map((version) => [version, []]));
   const versions = new Map<string, readonly string[]>();
-  for (const { version: wanted, integrity } of asked) {
-    const tags = all["dist-tags"];
-    const version = (Object.hasOwn(tags, wanted) ? tags[wanted] : undefined) ?? wanted;
-    if (!Object.hasOwn(all.versions, version)) {
-      const last = known.slice(-namedMax).join(", ");
+  for (const { version: requested, integrity } of requests) {
+    const tags = upstream["dist-tags"];
+    const version = (Object.hasOwn(tags, requested) ? tags[requested] : undefined) ?? requested;
+    if (!Object.hasOwn(upstream.versions, version)) {
+      const last = available.slice(-listedMax).join(", ");
       throw new SourceError(
-        `there is no ${name}@${wanted}; the registry has, for example, ${last}`,
+        `there is no ${name}@${requested}; the registry has, for example, ${last}`,
       );
     }
     const locked = integrity === undefined ? [] : [integrity];
@@ -241,8 +253,8 @@ function versionsOf({ name, all, asked }: Asked): ReadonlyMap<string, readonly s
 }
 
 /** Fetches a tarball and checks its hashes. Returns false if it does not exist. */
-async function bringTarball(
-  { web, staging, progress }: Into,
+async function fetchTarball(
+  { web, staging, progress }: ImportContext,
   {
     url,
     path,
@@ -251,7 +263,7 @@ async function bringTarball(
 ): Promise<boolean> {
   const file = staging.file(path);
   if (hashes.length > 0) {
-    if ((await wrongIn(file, hashes)) === undefined) {
+    if ((await findMismatch(file, hashes)) === undefined) {
       staging.keep(path);
       return true;
     }
@@ -261,25 +273,25 @@ async function bringTarball(
     progress.onOmitted?.(path, `${url} does not exist`);
     return false;
   }
-  const wrong = await wrongIn(file, hashes);
-  if (wrong === undefined) return true;
+  const mismatch = await findMismatch(file, hashes);
+  if (mismatch === undefined) return true;
   await staging.remove(path);
   throw new SourceError(
-    `${url} does not have the integrity ${wrong}, which its packument or the lock file gives`,
+    `${url} does not have the integrity ${mismatch}, which its packument or the lock file gives`,
   );
 }
 
-/** Returns the first hash that a file does not have: any, if there is no such file. */
-async function wrongIn(file: string, hashes: readonly string[]): Promise<string | undefined> {
-  const isThere = (await stat(file).catch(() => undefined)) !== undefined;
+/** Returns the first hash that a file does not match. A missing file matches none. */
+async function findMismatch(file: string, hashes: readonly string[]): Promise<string | undefined> {
+  const exists = (await stat(file).catch(() => undefined)) !== undefined;
   for (const hash of new Set(hashes)) {
-    const isRight =
-      isThere &&
+    const matches =
+      exists &&
       (await ssri.checkStream(createReadStream(file), hash).then(
         () => true,
         () => false,
       ));
-    if (!isRight) return hash;
+    if (!matches) return hash;
   }
   return undefined;
 }

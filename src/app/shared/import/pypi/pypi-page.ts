@@ -7,15 +7,15 @@ import { SourceError } from "../source.ts";
 /** Name of a hash function → digest in hexadecimal digits. */
 type Hashes = Readonly<Record<string, string>>;
 
-/** What an index says about a file of a project (PEP 503, 592, 658, 691, 700, 714, 740). */
+/** An index's entry for one file of a project (PEP 503, 592, 658, 691, 700, 714, 740). */
 export interface ProjectFile {
   readonly filename: string;
   readonly url: string;
   readonly hashes: Hashes;
   readonly requiresPython: string | undefined;
-  /** Withdrawn: installers take such a file only if a user names its version. A text is the reason. */
+  /** Withdrawn: installers use such a file only if the user pins its version. A string is the reason. */
   readonly yanked: true | string | undefined;
-  /** There is a file with the metadata, at the same address with `.metadata` added. */
+  /** Set if there is a metadata file, at the same URL with `.metadata` appended. */
   readonly metadata: true | Hashes | undefined;
   readonly size: number | undefined;
   readonly uploadTime: string | undefined;
@@ -23,7 +23,7 @@ export interface ProjectFile {
 }
 
 /** An entry of a page that cannot be a file of a tree, and why. */
-interface Odd {
+interface InvalidEntry {
   readonly filename: string;
   readonly why: string;
 }
@@ -34,19 +34,19 @@ export interface Project {
   readonly status: { readonly status: string; readonly reason?: string | undefined } | undefined;
   readonly versions: readonly string[] | undefined;
   readonly files: readonly ProjectFile[];
-  readonly odd: readonly Odd[];
+  readonly invalid: readonly InvalidEntry[];
 }
 
 /** Both forms of a page, as named by their files. */
 export const pageKinds = ["json", "html"] as const;
 export type PageKind = (typeof pageKinds)[number];
 
-/** Reads a page; `url` is its address. Throws {@link SourceError} if it is no page of a package index. */
+/** Parses the page at `url`. Throws {@link SourceError} if it is not a page of a package index. */
 export function readPage(kind: PageKind, text: string, url: string): Project {
   return kind === "json" ? readJson(text, url) : readHtml(text, url);
 }
 
-/** Writes the page of a project whose files are in this tree. What a page says, {@link readPage} reads the same. */
+/** Writes the page of a project whose files are in this tree. It round-trips through {@link readPage}. */
 export function writePage(kind: PageKind, name: string, project: Project): string {
   const files = [...project.files].sort((a, b) => (a.filename < b.filename ? -1 : 1));
   return kind === "json"
@@ -55,12 +55,15 @@ export function writePage(kind: PageKind, name: string, project: Project): strin
 }
 
 /** Link to a file of this tree, relative so that it works on every server. */
-const here = (name: string, filename: string): string =>
+const relativeLink = (name: string, filename: string): string =>
   `../../files/${name}/${encodeURIComponent(filename)}`;
 
 const hashes = v.record(v.string(), v.string());
 const text = v.fallback(v.optional(v.string()), undefined);
-const statusOf = v.fallback(v.optional(v.object({ status: v.string(), reason: text })), undefined);
+const statusSchema = v.fallback(
+  v.optional(v.object({ status: v.string(), reason: text })),
+  undefined,
+);
 const jsonFile = v.object({
   filename: v.string(),
   url: v.string(),
@@ -80,7 +83,7 @@ const jsonProject = v.object({
   meta: v.optional(v.object({ "api-version": v.optional(v.string()) })),
   files: v.array(v.unknown()),
   versions: v.fallback(v.optional(v.array(v.string())), undefined),
-  "project-status": statusOf,
+  "project-status": statusSchema,
 });
 
 function readJson(page: string, url: string): Project {
@@ -97,19 +100,19 @@ function readJson(page: string, url: string): Project {
     );
   const { meta, files, versions, "project-status": status } = parsed.output;
   checkVersion(meta?.["api-version"], url);
-  const read = files.map((file) => readFile(file, url));
-  return { status, versions, ...sorted(read) };
+  const entries = files.map((file) => readFile(file, url));
+  return { status, versions, ...partition(entries) };
 }
 
-function readFile(value: unknown, page: string): ProjectFile | Odd {
+function readFile(value: unknown, page: string): ProjectFile | InvalidEntry {
   const parsed = v.safeParse(jsonFile, value);
   if (!parsed.success) {
     const named = v.safeParse(v.object({ filename: v.string() }), value);
     const filename = named.success ? named.output.filename : "?";
-    return odd(filename, `its entry in ${page} is malformed: ${parsed.issues[0].message}`);
+    return invalidEntry(filename, `its entry in ${page} is malformed: ${parsed.issues[0].message}`);
   }
   const file = parsed.output;
-  return checked(page, {
+  return validateFile(page, {
     filename: file.filename,
     url: file.url,
     hashes: file.hashes,
@@ -122,29 +125,31 @@ function readFile(value: unknown, page: string): ProjectFile | Odd {
   });
 }
 
-/** Makes the address of a file absolute. Returns why the file cannot be imported, if it cannot. */
-function checked(
+/** Makes the URL of a file absolute. If the file cannot be imported, returns the reason. */
+function validateFile(
   base: string,
   file: Omit<ProjectFile, "metadata"> & { readonly metadata: boolean | Hashes | undefined },
-): ProjectFile | Odd {
+): ProjectFile | InvalidEntry {
   const fault = nameFault(file.filename);
-  if (fault !== undefined) return odd(file.filename, fault);
+  if (fault !== undefined) return invalidEntry(file.filename, fault);
   const url = URL.canParse(file.url, base) ? new URL(file.url, base) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol))
-    return odd(file.filename, "the index gives no HTTP address for it");
+    return invalidEntry(file.filename, "the index gives no HTTP address for it");
   return { ...file, url: url.href, metadata: file.metadata || undefined };
 }
 
-/** Bounds the name, which messages show: that of an odd entry may have any length. */
-const odd = (filename: string, why: string): Odd => ({
+/** Truncates the name, because messages show it and an invalid entry may have any length. */
+const invalidEntry = (filename: string, why: string): InvalidEntry => ({
   filename: filename.slice(0, limits.nameBytesMax),
   why,
 });
 
-function sorted(read: readonly (ProjectFile | Odd)[]): Pick<Project, "files" | "odd"> {
+function partition(
+  entries: readonly (ProjectFile | InvalidEntry)[],
+): Pick<Project, "files" | "invalid"> {
   return {
-    files: read.filter((one) => "url" in one),
-    odd: read.filter((one) => "why" in one),
+    files: entries.filter((entry) => "url" in entry),
+    invalid: entries.filter((entry) => "why" in entry),
   };
 }
 
@@ -156,7 +161,7 @@ function checkVersion(version: string | undefined, url: string): void {
     );
 }
 
-/** The hash functions by which installers check a link, in the order in which we name one. */
+/** The hash functions with which installers check a link, in our order of preference. */
 const linkHashes = ["sha256", "sha512", "sha384", "sha224", "sha1", "md5"] as const;
 
 type Attributes = Readonly<Record<string, string>>;
@@ -181,17 +186,17 @@ function readHtml(page: string, url: string): Project {
   return {
     status: status === undefined ? undefined : { status, reason },
     versions: undefined,
-    ...sorted(links.flatMap((link) => readLink(link, from))),
+    ...partition(links.flatMap((link) => readLink(link, from))),
   };
 }
 
-function readLink(link: Attributes, base: string): readonly (ProjectFile | Odd)[] {
+function readLink(link: Attributes, base: string): readonly (ProjectFile | InvalidEntry)[] {
   const { href = "" } = link;
   if (!URL.canParse(href, base)) return [];
   const { hash, href: url, pathname } = new URL(href, base);
   const last = pathname.replace(/^.*\//, "");
-  const filename = decoded(last);
-  if (filename === undefined) return [odd(last, "the name is not UTF-8")];
+  const filename = tryDecode(last);
+  if (filename === undefined) return [invalidEntry(last, "the name is not UTF-8")];
   const [, algorithm = "", digest = ""] =
     /[#&](sha256|sha512|sha384|sha224|sha1|md5)=([0-9a-f]+)/i.exec(hash) ?? [];
   const file = {
@@ -200,21 +205,21 @@ function readLink(link: Attributes, base: string): readonly (ProjectFile | Odd)[
     hashes: digest === "" ? {} : { [algorithm.toLowerCase()]: digest },
     requiresPython: link["data-requires-python"] || undefined,
     yanked: link["data-yanked"] === "" ? (true as const) : link["data-yanked"],
-    metadata: metadataOf(link["data-core-metadata"] ?? link["data-dist-info-metadata"]),
+    metadata: parseMetadataAttribute(link["data-core-metadata"] ?? link["data-dist-info-metadata"]),
     size: undefined,
     uploadTime: undefined,
     provenance: link["data-provenance"],
   };
-  return [checked(base, file)];
+  return [validateFile(base, file)];
 }
 
-function metadataOf(attribute: string | undefined): boolean | Hashes {
+function parseMetadataAttribute(attribute: string | undefined): boolean | Hashes {
   const [, algorithm, digest] = /^(\w+)=([0-9a-f]+)$/i.exec(attribute ?? "") ?? [];
   if (algorithm !== undefined && digest !== undefined) return { [algorithm]: digest };
   return attribute !== undefined && attribute !== "false";
 }
 
-function decoded(segment: string): string | undefined {
+function tryDecode(segment: string): string | undefined {
   try {
     return decodeURIComponent(segment);
   } catch {
@@ -222,11 +227,11 @@ function decoded(segment: string): string | undefined {
   }
 }
 
-/** There is no time stamp, and keys and files are in a fixed order, so that the same statements give the same page. */
+/** There is no timestamp, and keys and files are in a fixed order, so that the same content gives the same page. */
 function jsonPage(name: string, { status, versions, files }: Project): string {
   const listed = files.map((file) => ({
     filename: file.filename,
-    url: here(name, file.filename),
+    url: relativeLink(name, file.filename),
     hashes: Object.fromEntries(Object.entries(file.hashes).sort()),
     "requires-python": file.requiresPython,
     yanked: file.yanked,
@@ -242,19 +247,19 @@ function jsonPage(name: string, { status, versions, files }: Project): string {
 
 function htmlPage(name: string, { status, files }: Project): string {
   const rows = files.map((file) => {
-    const algorithm = linkHashes.find((one) => file.hashes[one] !== undefined);
+    const algorithm = linkHashes.find((candidate) => file.hashes[candidate] !== undefined);
     const hash = algorithm === undefined ? "" : `#${algorithm}=${file.hashes[algorithm]}`;
     const { yanked, metadata } = file;
     const attributes = [
-      attribute("href", here(name, file.filename) + hash),
+      attribute("href", relativeLink(name, file.filename) + hash),
       attribute("data-requires-python", file.requiresPython),
       attribute("data-yanked", yanked === true ? "" : yanked),
       attribute("data-core-metadata", metadata && metadataText(metadata)),
       attribute("data-provenance", file.provenance),
     ];
-    return `<a${attributes.join("")}>${escaped(file.filename)}</a><br>`;
+    return `<a${attributes.join("")}>${escapeHtml(file.filename)}</a><br>`;
   });
-  return `<!DOCTYPE html>\n${statusTags(status)}<title>${escaped(name)}</title>\n${rows.join("\n")}\n`;
+  return `<!DOCTYPE html>\n${statusTags(status)}<title>${escapeHtml(name)}</title>\n${rows.join("\n")}\n`;
 }
 
 function statusTags(status: Project["status"]): string {
@@ -276,7 +281,7 @@ function metadataText(metadata: true | Hashes): string {
 }
 
 const attribute = (name: string, value: string | undefined): string =>
-  value === undefined ? "" : ` ${name}="${escaped(value)}"`;
+  value === undefined ? "" : ` ${name}="${escapeHtml(value)}"`;
 
-const escaped = (raw: string): string =>
-  raw.replace(/[&<>"]/g, (sign) => `&#${sign.charCodeAt(0)};`);
+const escapeHtml = (raw: string): string =>
+  raw.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`);

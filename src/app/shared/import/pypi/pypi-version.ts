@@ -1,5 +1,5 @@
 /** A version as in PEP 440, appendix B, with all spellings that installers accept. */
-const spelling =
+const versionPattern =
   /^v?(?:(?<epoch>\d+)!)?(?<release>\d+(?:\.\d+)*)(?:[-_.]?(?<pre>alpha|a|beta|b|preview|pre|rc|c)[-_.]?(?<preNumber>\d*))?(?:-(?<postAlone>\d+)|[-_.]?(?<post>post|rev|r)[-_.]?(?<postNumber>\d*))?(?:[-_.]?(?<dev>dev)[-_.]?(?<devNumber>\d*))?(?:\+(?<local>[a-z0-9]+(?:[-_.][a-z0-9]+)*))?$/i;
 
 const stages: Readonly<Record<string, string>> = {
@@ -10,17 +10,19 @@ const stages: Readonly<Record<string, string>> = {
   preview: "rc",
 };
 
-const numberOf = (digits: string | undefined): string =>
+const normaliseNumber = (digits: string | undefined): string =>
   (digits ?? "").replace(/^0+(?=\d)/, "") || "0";
 
-interface Normal {
+interface NormalisedVersion {
   readonly version: string;
   readonly local: string | undefined;
 }
 
-/** Returns the one spelling of a version, and apart from it the local label. Old versions may have no such form. */
-function normalOf(text: string): Normal {
-  const parts = spelling.exec(text)?.groups;
+/**
+ * Returns the canonical spelling of a version, and its local label separately. Old versions may have no canonical form.
+ */
+function normalise(text: string): NormalisedVersion {
+  const parts = versionPattern.exec(text)?.groups;
   if (parts === undefined) return { version: text, local: undefined };
   const {
     epoch,
@@ -33,31 +35,37 @@ function normalOf(text: string): Normal {
     dev,
     devNumber,
   } = parts;
-  const numbers = release.split(".").map(numberOf).join(".");
+  const numbers = release.split(".").map(normaliseNumber).join(".");
   const stage = pre?.toLowerCase();
   const version = [
-    `${numberOf(epoch)}!${numbers.replace(/(\.0)+$/, "")}`,
-    stage === undefined ? "" : `${stages[stage] ?? stage}${numberOf(preNumber)}`,
-    post === undefined && postAlone === undefined ? "" : `post${numberOf(postAlone ?? postNumber)}`,
-    dev === undefined ? "" : `dev${numberOf(devNumber)}`,
+    `${normaliseNumber(epoch)}!${numbers.replace(/(\.0)+$/, "")}`,
+    stage === undefined ? "" : `${stages[stage] ?? stage}${normaliseNumber(preNumber)}`,
+    post === undefined && postAlone === undefined
+      ? ""
+      : `post${normaliseNumber(postAlone ?? postNumber)}`,
+    dev === undefined ? "" : `dev${normaliseNumber(devNumber)}`,
   ].join(".");
-  const local = parts["local"]?.toLowerCase().split(/[-_.]/).map(labelOf).join(".");
+  const local = parts["local"]?.toLowerCase().split(/[-_.]/).map(normaliseLabel).join(".");
   return { version, local };
 }
 
-const labelOf = (part: string): string => (/^\d+$/.test(part) ? numberOf(part) : part);
+const normaliseLabel = (part: string): string =>
+  /^\d+$/.test(part) ? normaliseNumber(part) : part;
 
-/** Whether `NAME==wanted` installs the version `found` (PEP 440, "Version matching"). */
-export function matches(found: string, wanted: string): boolean {
-  const [one, other] = [normalOf(found), normalOf(wanted)];
-  return one.version === other.version && (other.local === undefined || one.local === other.local);
+/** Whether `NAME==requested` installs the version `found` (PEP 440, "Version matching"). */
+export function matches(found: string, requested: string): boolean {
+  const [actual, expected] = [normalise(found), normalise(requested)];
+  return (
+    actual.version === expected.version &&
+    (expected.local === undefined || actual.local === expected.local)
+  );
 }
 
 const archive = /\.(whl|zip|egg|exe|msi|rpm|deb|dmg|t(ar\.)?(gz|bz2|xz|lz|lzma|Z)|tbz|tlz|tar)$/i;
 /** What old tools put between the version and the type of a file. */
 const platform = /(\.(win|linux|macosx)[-\w.]*)?(-py\d[\d.]*)?$/;
 
-/** Whether a file name is that of a release, by its type. Pages also link to other things. */
+/** Whether a file name has the extension of a distribution. Pages also link to other things. */
 export function isRelease(filename: string): boolean {
   return archive.test(filename);
 }

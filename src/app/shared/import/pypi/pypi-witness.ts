@@ -1,38 +1,39 @@
 import { SourceError } from "../source.ts";
 import { type PageKind, type Project, type ProjectFile, readPage, writePage } from "./pypi-page.ts";
 
-/** A page as the index has it. */
+/** A page as the upstream index serves it. */
 export interface Indexed extends Project {
   readonly kind: PageKind;
 }
 
 /**
- * Whether a published page says only what the index says. It must be written as {@link writePage} does, so that
- * installers read nothing in it that we did not.
+ * Whether a published page contains only what the index contains. It must be exactly what {@link writePage} writes, so
+ * that installers cannot read anything in it that this check did not.
  */
 export function isHonestPage(
   kind: PageKind,
   { name, text }: { readonly name: string; readonly text: string },
   upstream: Indexed,
 ): boolean {
-  const page = pageIn(kind, text);
+  const page = tryReadPage(kind, text);
   if (page === undefined || writePage(kind, name, page) !== text) return false;
-  const known = new Map(upstream.files.map((file) => [file.filename, file]));
-  const isTrue = (form: (file: ProjectFile) => ProjectFile): boolean =>
-    page.files.every((said) => {
-      const file = known.get(said.filename);
-      return file !== undefined && agrees(said, form(file), upstream.kind);
+  const upstreamFiles = new Map(upstream.files.map((file) => [file.filename, file]));
+  const allFilesAgree = (view: (file: ProjectFile) => ProjectFile): boolean =>
+    page.files.every((claimed) => {
+      const file = upstreamFiles.get(claimed.filename);
+      return file !== undefined && agrees(claimed, view(file), upstream.kind);
     });
   return (
     isSameStatus(page.status, upstream.status) &&
     (page.versions ?? []).every(
       (version) => upstream.kind === "html" || upstream.versions?.includes(version),
     ) &&
-    (isTrue((file) => file) || (upstream.kind === "html" && isTrue(bare)))
+    (allFilesAgree((file) => file) ||
+      (upstream.kind === "html" && allFilesAgree(asReadByRelease02)))
   );
 }
 
-function pageIn(kind: PageKind, text: string): Project | undefined {
+function tryReadPage(kind: PageKind, text: string): Project | undefined {
   try {
     return readPage(kind, text, "http://here/simple/name/");
   } catch (error) {
@@ -42,12 +43,14 @@ function pageIn(kind: PageKind, text: string): Project | undefined {
 }
 
 /** A page may leave the status out, as those of smalti 0.2 do. */
-function isSameStatus(said: Project["status"], known: Project["status"]): boolean {
-  return said === undefined || (said.status === known?.status && said.reason === known.reason);
+function isSameStatus(claimed: Project["status"], actual: Project["status"]): boolean {
+  return (
+    claimed === undefined || (claimed.status === actual?.status && claimed.reason === actual.reason)
+  );
 }
 
 /** What smalti 0.2 reads in an HTML page. Its importers publish such pages. */
-const bare = (file: ProjectFile): ProjectFile => ({
+const asReadByRelease02 = (file: ProjectFile): ProjectFile => ({
   ...file,
   requiresPython: undefined,
   yanked: undefined,
@@ -55,31 +58,34 @@ const bare = (file: ProjectFile): ProjectFile => ({
 });
 
 /**
- * Whether a page says about a file what the index says. It may leave out only what changes no choice of a version, and add
- * only what an HTML index cannot say: the importer may have read a JSON one.
+ * Whether a page's entry for a file agrees with the index. It may omit only what does not affect the choice of a
+ * version. It may add only what an HTML index cannot express, because the importer may have read a JSON one.
  */
-function agrees(said: ProjectFile, known: ProjectFile, kind: PageKind): boolean {
+function agrees(claimed: ProjectFile, actual: ProjectFile, kind: PageKind): boolean {
   const isSameOrAbsent = (key: "size" | "uploadTime" | "provenance"): boolean =>
-    said[key] === undefined ||
-    said[key] === known[key] ||
-    (kind === "html" && known[key] === undefined);
+    claimed[key] === undefined ||
+    claimed[key] === actual[key] ||
+    (kind === "html" && actual[key] === undefined);
   return (
-    said.requiresPython === known.requiresPython &&
-    said.yanked === known.yanked &&
-    said.hashes["sha256"] === known.hashes["sha256"] &&
-    isPart(said.hashes, known.hashes) &&
+    claimed.requiresPython === actual.requiresPython &&
+    claimed.yanked === actual.yanked &&
+    claimed.hashes["sha256"] === actual.hashes["sha256"] &&
+    isSubset(claimed.hashes, actual.hashes) &&
     isSameOrAbsent("size") &&
     isSameOrAbsent("uploadTime") &&
     isSameOrAbsent("provenance") &&
-    isMetadataOf(said.metadata, known.metadata)
+    metadataAgrees(claimed.metadata, actual.metadata)
   );
 }
 
-function isMetadataOf(said: ProjectFile["metadata"], known: ProjectFile["metadata"]): boolean {
-  if (said === undefined) return true;
-  if (known === undefined) return false;
-  return said === true || isPart(said, known === true ? {} : known);
+function metadataAgrees(
+  claimed: ProjectFile["metadata"],
+  actual: ProjectFile["metadata"],
+): boolean {
+  if (claimed === undefined) return true;
+  if (actual === undefined) return false;
+  return claimed === true || isSubset(claimed, actual === true ? {} : actual);
 }
 
-const isPart = (some: ProjectFile["hashes"], whole: ProjectFile["hashes"]): boolean =>
-  Object.entries(some).every(([name, digest]) => whole[name] === digest);
+const isSubset = (subset: ProjectFile["hashes"], whole: ProjectFile["hashes"]): boolean =>
+  Object.entries(subset).every(([name, digest]) => whole[name] === digest);

@@ -20,23 +20,23 @@ import { isRelease, matches, versionOf } from "./pypi-version.ts";
 import { type Indexed, isHonestPage } from "./pypi-witness.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
-const types = [
+const acceptedTypes = [
   "application/vnd.pypi.simple.v1+json",
   "application/vnd.pypi.simple.v1+html;q=0.2",
   "text/html;q=0.1",
 ];
-/** Characters of a note that quotes an index. */
-const noteMax = 1000;
-/** Longest text about a file that an HTML index does not have. */
-const sayingBytesMax = 1024;
-/** Versions that an error names. */
-const namedMax = 10;
+/** Maximum length of a note that quotes an index, characters. */
+const noteCharsMax = 1000;
+/** Maximum bytes per file that a page may add to what an HTML index contains. */
+const extraBytesPerFileMax = 1024;
+/** Maximum number of versions that an error lists. */
+const listedMax = 10;
 
 /** Project name → versions; an empty set means all versions. */
 export type Projects = ReadonlyMap<string, ReadonlySet<string>>;
 
 /** Normalises a name as in PEP 503. */
-const normal = (name: string): string => name.toLowerCase().replace(/[-_.]+/g, "-");
+const normaliseName = (name: string): string => name.toLowerCase().replace(/[-_.]+/g, "-");
 
 /** Parses `name` and `name==version`, including such lines of a requirements file. */
 export function projectsOf(specs: readonly string[]): Projects {
@@ -48,14 +48,14 @@ export function projectsOf(specs: readonly string[]): Projects {
       throw new SourceError(
         `${JSON.stringify(spec)} is not a project; expected NAME or NAME==VERSION`,
       );
-    const versions = projects.get(normal(name));
+    const versions = projects.get(normaliseName(name));
     const isAll = version === undefined || versions?.size === 0;
-    projects.set(normal(name), isAll ? new Set() : new Set([...(versions ?? []), version]));
+    projects.set(normaliseName(name), isAll ? new Set() : new Set([...(versions ?? []), version]));
   }
   return projects;
 }
 
-interface Into {
+interface ImportContext {
   readonly web: Web;
   readonly staging: Staging;
   readonly progress: Progress;
@@ -63,28 +63,28 @@ interface Into {
 
 /** Some projects of a Python package index: pages below `simple/`, files below `files/`. */
 export class PypiSource implements Source {
-  readonly #reach: Reach;
+  readonly #guard: Reach;
   readonly #url: string;
   readonly #projects: Projects;
 
-  /** `url` is the address of the simple API, as for pip's `--index-url`. */
-  constructor(reach: Reach, projects: Projects) {
-    this.#reach = reach;
-    this.#url = reach.url.replace(/\/+$/, "");
+  /** `guard.url` is the URL of the simple API, as for pip's `--index-url`. */
+  constructor(guard: Reach, projects: Projects) {
+    this.#guard = guard;
+    this.#url = guard.url.replace(/\/+$/, "");
     this.#projects = projects;
   }
 
   async bring(work: string, progress: Progress): Promise<string> {
     if (this.#projects.size === 0)
       throw new SourceError("name projects: --package NAME[==VERSION] …");
-    const web = new Web(this.#reach, progress);
+    const web = new Web(this.#guard, progress);
     try {
       const staging = await Staging.open(work);
       await parallel(this.#projects, atOnceMax, async ([name, versions]) => {
-        const all = await this.#project(web, name);
-        if (all === undefined) throw new SourceError(`${this.#url} has no project ${name}`);
-        const chosen = chosenOf(all, { name, versions, index: this.#url });
-        await bringProject({ web, staging, progress }, name, chosen);
+        const upstream = await this.#fetchProjectPage(web, name);
+        if (upstream === undefined) throw new SourceError(`${this.#url} has no project ${name}`);
+        const selected = selectVersions(upstream, { name, versions, index: this.#url });
+        await fetchProject({ web, staging, progress }, name, selected);
       });
       return await staging.finish();
     } finally {
@@ -93,54 +93,61 @@ export class PypiSource implements Source {
   }
 
   /** Fetches the page of a project, as JSON or, from older servers, as HTML. */
-  async #project(web: Web, name: string): Promise<Indexed | undefined> {
+  async #fetchProjectPage(web: Web, name: string): Promise<Indexed | undefined> {
     const url = `${this.#url}/${name}/`;
-    const found = await web.document(url, pageBytesMax, { accept: types.join(", ") });
-    if (found === undefined) return undefined;
-    const kind = found.type.endsWith("json") ? "json" : "html";
-    const project = readPage(kind, new TextDecoder().decode(found.bytes), found.url);
+    const document = await web.document(url, pageBytesMax, { accept: acceptedTypes.join(", ") });
+    if (document === undefined) return undefined;
+    const kind = document.type.endsWith("json") ? "json" : "html";
+    const project = readPage(kind, new TextDecoder().decode(document.bytes), document.url);
     // Beside files, an HTML page may link to anything.
     const isListed = ({ filename }: { readonly filename: string }): boolean =>
       kind === "json" || isRelease(filename);
     const files = new Map(project.files.filter(isListed).map((file) => [file.filename, file]));
-    return { ...project, kind, files: [...files.values()], odd: project.odd.filter(isListed) };
+    return {
+      ...project,
+      kind,
+      files: [...files.values()],
+      invalid: project.invalid.filter(isListed),
+    };
   }
 
-  async witness(claims: readonly Claim[], seen: UpdateContent): Promise<readonly Mismatch[]> {
-    const web = new Web(this.#reach);
-    const doubts: Mismatch[] = [];
-    const known = remembered((name) => this.#project(web, name));
+  async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
+    const web = new Web(this.#guard);
+    const mismatches: Mismatch[] = [];
+    const getPage = remembered((name) => this.#fetchProjectPage(web, name));
     try {
       await parallel(claims, atOnceMax, async (claim) => {
         const [, kind, name = "", file = ""] =
           /^(simple|files)\/([a-z0-9-]+)\/([^/]+)$/.exec(claim.path) ?? [];
         if (kind === undefined || claim.leaf.kind !== "file" || claim.leaf.executable)
-          return void doubts.push(foreign(claim.path));
-        const upstream = await known(name);
-        if (upstream === undefined) return void doubts.push(missing(claim.path));
+          return void mismatches.push(foreign(claim.path));
+        const upstream = await getPage(name);
+        if (upstream === undefined) return void mismatches.push(missing(claim.path));
         if (kind === "files")
-          return void doubts.push(...(await web.witness([claim], () => addressOf(upstream, file))));
-        const page = pageKinds.find((one) => file === `index.${one}`);
-        if (page === undefined) return void doubts.push(foreign(claim.path));
-        const max = Buffer.byteLength(writePage(page, name, upstream)) + moreOf(upstream);
-        const text = Buffer.from(await seen.bytes(claim.path, max)).toString();
-        if (!isHonestPage(page, { name, text }, upstream)) doubts.push(differs(claim.path));
+          return void mismatches.push(
+            ...(await web.witness([claim], () => upstreamUrl(upstream, file))),
+          );
+        const page = pageKinds.find((candidate) => file === `index.${candidate}`);
+        if (page === undefined) return void mismatches.push(foreign(claim.path));
+        const max = Buffer.byteLength(writePage(page, name, upstream)) + extraBytesMax(upstream);
+        const text = Buffer.from(await content.bytes(claim.path, max)).toString();
+        if (!isHonestPage(page, { name, text }, upstream)) mismatches.push(differs(claim.path));
       });
-      return doubts;
+      return mismatches;
     } finally {
       await web.close();
     }
   }
 }
 
-/** Bytes by which a page may say more than an HTML index: size, time and provenance of each file. */
-function moreOf({ kind, files }: Indexed): number {
-  return kind === "html" ? files.length * sayingBytesMax : 0;
+/** Bytes by which a page may exceed an HTML index: size, upload time and provenance of each file. */
+function extraBytesMax({ kind, files }: Indexed): number {
+  return kind === "html" ? files.length * extraBytesPerFileMax : 0;
 }
 
-/** Reduces a page to the chosen versions. Throws {@link SourceError} if there is nothing of what was asked for. */
-function chosenOf(
-  all: Project,
+/** Reduces a page to the requested versions. Throws {@link SourceError} if one of them has no files. */
+function selectVersions(
+  upstream: Project,
   {
     name,
     versions,
@@ -148,75 +155,88 @@ function chosenOf(
   }: { readonly name: string; readonly versions: ReadonlySet<string>; readonly index: string },
 ): Project {
   // Indices withhold the files of a quarantined project, and so must we.
-  if (all.status?.status === "quarantined") return all;
-  if (all.files.length + all.odd.length === 0)
+  if (upstream.status?.status === "quarantined") return upstream;
+  if (upstream.files.length + upstream.invalid.length === 0)
     throw new SourceError(
       `${index}/${name}/ lists no files; the address must be the one for pip's --index-url, such as https://pypi.org/simple`,
     );
-  if (versions.size === 0) return all;
-  const wanted = [...versions];
-  const isOf = ({ filename }: { readonly filename: string }): boolean =>
-    wanted.some((version) => matches(versionOf(filename, name), version));
-  const chosen = { files: all.files.filter(isOf), odd: all.odd.filter(isOf) };
-  const found = [...chosen.files, ...chosen.odd].map(({ filename }) => versionOf(filename, name));
-  const absent = wanted.find((version) => !found.some((one) => matches(one, version)));
+  if (versions.size === 0) return upstream;
+  const requested = [...versions];
+  const isRequested = ({ filename }: { readonly filename: string }): boolean =>
+    requested.some((version) => matches(versionOf(filename, name), version));
+  const selected = {
+    files: upstream.files.filter(isRequested),
+    invalid: upstream.invalid.filter(isRequested),
+  };
+  const available = [...selected.files, ...selected.invalid].map(({ filename }) =>
+    versionOf(filename, name),
+  );
+  const absent = requested.find(
+    (version) => !available.some((candidate) => matches(candidate, version)),
+  );
   if (absent !== undefined) {
-    const others = new Set(all.files.map(({ filename }) => versionOf(filename, name)));
-    const last = [...others].slice(-namedMax).join(", ");
+    const others = new Set(upstream.files.map(({ filename }) => versionOf(filename, name)));
+    const last = [...others].slice(-listedMax).join(", ");
     throw new SourceError(
       `${index} has no files of ${name}==${absent}; it has, for example, ${last}`,
     );
   }
-  const said = all.versions?.filter((one) => wanted.some((version) => matches(one, version)));
-  return { ...all, ...chosen, versions: said };
+  const listedVersions = upstream.versions?.filter((candidate) =>
+    requested.some((version) => matches(candidate, version)),
+  );
+  return { ...upstream, ...selected, versions: listedVersions };
 }
 
-async function bringProject(into: Into, name: string, chosen: Project): Promise<void> {
-  const { onNote, onOmitted } = into.progress;
-  const { status, odd } = chosen;
+async function fetchProject(
+  context: ImportContext,
+  name: string,
+  selected: Project,
+): Promise<void> {
+  const { onNote, onOmitted } = context.progress;
+  const { status, invalid } = selected;
   if (status !== undefined && status.status !== "active")
     onNote?.(
-      `${name} is ${status.status}: ${status.reason ?? "no reason given"}`.slice(0, noteMax),
+      `${name} is ${status.status}: ${status.reason ?? "no reason given"}`.slice(0, noteCharsMax),
     );
-  for (const { filename, why } of odd) onOmitted?.(`files/${name}/${filename}`, why);
+  for (const { filename, why } of invalid) onOmitted?.(`files/${name}/${filename}`, why);
   const files: ProjectFile[] = [];
-  for (const file of chosen.files) {
-    const brought = await bringFile(into, name, file);
-    if (brought !== undefined) files.push(brought);
+  for (const file of selected.files) {
+    const fetched = await fetchFile(context, name, file);
+    if (fetched !== undefined) files.push(fetched);
   }
   // A page with versions must also have all sizes (PEP 700).
-  const versions = files.every(({ size }) => size !== undefined) ? chosen.versions : undefined;
+  const versions = files.every(({ size }) => size !== undefined) ? selected.versions : undefined;
   for (const kind of pageKinds) {
-    const page = writePage(kind, name, { ...chosen, versions, files });
-    await into.staging.placeText(`simple/${name}/index.${kind}`, page);
+    const page = writePage(kind, name, { ...selected, versions, files });
+    await context.staging.placeText(`simple/${name}/index.${kind}`, page);
   }
 }
 
-/** Fetches a file and its metadata. Returns what our page says about it, `undefined` if it does not exist. */
-async function bringFile(
-  { web, staging, progress }: Into,
+/** Fetches a file and its metadata. Returns its entry for our page, `undefined` if it does not exist. */
+async function fetchFile(
+  { web, staging, progress }: ImportContext,
   name: string,
   file: ProjectFile,
 ): Promise<ProjectFile | undefined> {
   const path = `files/${name}/${file.filename}`;
-  if (!(await web.keep(file.url, { staging, path }, expectedOf(file.hashes, file.size)))) {
+  if (!(await web.keep(file.url, { staging, path }, expectedContent(file.hashes, file.size)))) {
     progress.onOmitted?.(path, "the index lists it, but it does not exist");
     return undefined;
   }
   if (file.metadata === undefined) return file;
-  const expected = expectedOf(file.metadata === true ? {} : file.metadata, undefined);
-  const place = { staging, path: `${path}.metadata` };
-  if (await web.keep(`${file.url}.metadata`, place, expected)) return file;
+  const expected = expectedContent(file.metadata === true ? {} : file.metadata, undefined);
+  const target = { staging, path: `${path}.metadata` };
+  if (await web.keep(`${file.url}.metadata`, target, expected)) return file;
   progress.onNote?.(`${file.url}.metadata does not exist; installers read the whole file instead`);
   return { ...file, metadata: undefined };
 }
 
-function expectedOf(hashes: ProjectFile["hashes"], size: number | undefined): Expected {
-  const known = algorithms.flatMap((name) => (name in hashes ? [[name, hashes[name]]] : []));
-  return { ...(size === undefined ? {} : { size }), ...Object.fromEntries(known) };
+function expectedContent(hashes: ProjectFile["hashes"], size: number | undefined): Expected {
+  const supported = algorithms.flatMap((name) => (name in hashes ? [[name, hashes[name]]] : []));
+  return { ...(size === undefined ? {} : { size }), ...Object.fromEntries(supported) };
 }
 
-function addressOf({ files }: Project, name: string): string | undefined {
+function upstreamUrl({ files }: Project, name: string): string | undefined {
   const file = files.find(({ filename }) => name === filename || name === `${filename}.metadata`);
   if (file === undefined) return undefined;
   return name === file.filename ? file.url : `${file.url}.metadata`;

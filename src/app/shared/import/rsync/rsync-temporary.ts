@@ -7,40 +7,40 @@ export const temporaryDirectories: readonly string[] = [".~tmp~", ".rsync-partia
 /** While rsync receives the file `NAME`, it is called `.NAME.XXXXXX`, with six random letters or digits. */
 export const temporaryForm: string = `.?*.${"[a-zA-Z0-9]".repeat(6)}`;
 
-const form = /^\..+\.[a-zA-Z0-9]{6}$/;
+const temporaryName = /^\..+\.[a-zA-Z0-9]{6}$/;
 
 /** Endings that people choose: a word, a number, or both, as in `backup`, `Sample`, `sha256` and `202612`. */
-const chosen = /^([A-Z]?[a-z]+|[A-Z]+)?\d*$/;
-/** Endings that people may choose: `macOSX`, and those of capitals or small letters only, as in `3f2a9c`. */
-const perhapsChosen = /^([A-Z]?[a-z]+[A-Z]+[a-z]*|[a-z\d]+|[A-Z\d]+)$/;
+const humanSuffix = /^([A-Z]?[a-z]+|[A-Z]+)?\d*$/;
+/** Endings that people may choose: `macOSX`, and those with letters of one case only, as in `3f2a9c`. */
+const possiblyHumanSuffix = /^([A-Z]?[a-z]+[A-Z]+[a-z]*|[a-z\d]+|[A-Z\d]+)$/;
 
 /**
- * Whether a name of the {@link temporaryForm} is surely one of rsync, and not a file such as `.profile.backup`.
- * `isPrivate`: only its owner can read it, as rsync wants of unfinished files.
+ * Whether a name that matches {@link temporaryPattern} is certainly rsync's, and not a file such as `.profile.backup`.
+ * `isPrivate`: only its owner can read it, which is how rsync creates unfinished files.
  */
 export function isTemporary(name: string, isPrivate: boolean): boolean {
-  const ending = name.slice(-6);
-  if (chosen.test(ending)) return false;
-  return isPrivate || !perhapsChosen.test(ending);
+  const suffix = name.slice(-6);
+  if (humanSuffix.test(suffix)) return false;
+  return isPrivate || !possiblyHumanSuffix.test(suffix);
 }
 
 /** Yields the temporary files of an rsync that writes into a directory, or has been interrupted there. */
-export async function* temporaryIn(top: string): AsyncGenerator<string> {
-  const left = [top];
-  for (let directory = left.pop(); directory !== undefined; directory = left.pop()) {
-    // What cannot be read is reported when the directory is published.
+export async function* temporaryIn(root: string): AsyncGenerator<string> {
+  const pending = [root];
+  for (let directory = pending.pop(); directory !== undefined; directory = pending.pop()) {
+    // Unreadable directories are reported when the tree is published.
     for (const entry of await readdir(directory, { withFileTypes: true }).catch(() => [])) {
       const path = `${directory}/${entry.name}`;
       if (isSuspect(entry) && (entry.isDirectory() || (await isUnfinished(path)))) yield path;
-      else if (entry.isDirectory()) left.push(path);
+      else if (entry.isDirectory()) pending.push(path);
     }
   }
 }
 
 const isSuspect = (entry: Dirent): boolean =>
-  entry.isDirectory() ? temporaryDirectories.includes(entry.name) : form.test(entry.name);
+  entry.isDirectory() ? temporaryDirectories.includes(entry.name) : temporaryName.test(entry.name);
 
 async function isUnfinished(path: string): Promise<boolean> {
-  const found = await lstat(path).catch(() => undefined);
-  return found !== undefined && isTemporary(path, (found.mode & 0o077) === 0);
+  const stats = await lstat(path).catch(() => undefined);
+  return stats !== undefined && isTemporary(path, (stats.mode & 0o077) === 0);
 }

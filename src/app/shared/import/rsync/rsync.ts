@@ -9,50 +9,50 @@ export const someMissing = 23;
 /** Exit code of rsync if files disappeared while it read them. */
 export const someVanished = 24;
 
-/** Options for every connection. A silent source ends it, and the greeting of a source is no list of files. */
+/** Options for every connection: time out on a silent source, and keep its greeting out of the list of files. */
 export const polite = ["--timeout=600", "--contimeout=60", "--no-motd"] as const;
-/** Most paths that a note names. */
-const namedMax = 5;
-/** Most paths that are remembered of a kind. */
+/** Maximum number of paths that a note lists. */
+const listedMax = 5;
+/** Maximum number of paths collected in one list. */
 const pathsMax = 100_000;
-/** Passes over a source whose files disappear meanwhile. They may only have been replaced. */
+/** Maximum number of passes over a source whose files vanish during the transfer. They may only have been replaced. */
 const passesMax = 2;
 
 /**
- * Returns the address of exactly this directory, with a slash at its end. A daemon takes `a[1]` for a pattern, and would
- * send the directory `a1`.
+ * Returns the URL of exactly this directory, with a trailing slash. A daemon treats `a[1]` as a pattern, and would send
+ * the directory `a1`.
  */
 export function literal(address: string): string {
-  const [, place = "", path = ""] = /^(rsync:\/\/[^/]+\/)(.*?)\/*$/.exec(address) ?? [];
+  const [, origin = "", path = ""] = /^(rsync:\/\/[^/]+\/)(.*?)\/*$/.exec(address) ?? [];
   const isEscaped = /\\[*?[]/.test(path);
-  return `${place}${isEscaped ? path : escaped(path)}/`;
+  return `${origin}${isEscaped ? path : escapePattern(path)}/`;
 }
 
-/** Makes a directory the same as a module, except for files that the source itself is still receiving. */
-export async function transfer(url: string, into: string, progress: Progress): Promise<void> {
-  const { temporary, others } = await suspectsAt(url);
+/** Mirrors a module into a directory, except for files that the source itself is still receiving. */
+export async function transfer(url: string, directory: string, progress: Progress): Promise<void> {
+  const { temporary, others } = await listTemporaryCandidates(url);
   tellAll(progress, "temporary files of rsync are left out", temporary);
-  await mkdir(into, { recursive: true });
+  await mkdir(directory, { recursive: true });
   // With a relative path, the source could send a link of that name, and rsync would remove files wherever it leads.
-  const partial = `${resolve(into)}.partial`;
-  const args = [...polite, ...how, `--partial-dir=${partial}`, "--", url, into];
+  const partial = `${resolve(directory)}.partial`;
+  const args = [...polite, ...transferFlags, `--partial-dir=${partial}`, "--", url, directory];
   // A path in a rule is a pattern. Each rule ends with a zero byte.
-  const input = Buffer.from(others.map((path) => `/${escaped(path)}\0`).join(""), "latin1");
-  let vanished = await pass(args, input, progress).catch(async (error: unknown) => {
-    // Some releases (Debian's 3.2.7-1+deb12u6) cannot continue a file from there, and would fail at it for ever.
+  const input = Buffer.from(others.map((path) => `/${escapePattern(path)}\0`).join(""), "latin1");
+  let vanished = await runPass(args, input, progress).catch(async (error: unknown) => {
+    // Some releases (Debian's 3.2.7-1+deb12u6) cannot resume a file from the partial directory, and would fail forever.
     if (!/failed verification/.test(String(error))) throw error;
     progress.onNote?.("rsync could not continue an interrupted file, which is fetched again");
     await rm(partial, { recursive: true, force: true });
-    return pass(args, input, progress);
+    return runPass(args, input, progress);
   });
   for (let passes = 1; passes < passesMax && vanished.length > 0; passes++)
-    vanished = await pass(args, input, progress);
+    vanished = await runPass(args, input, progress);
   tellAll(progress, "files disappeared from the source during the import", vanished);
   await rm(partial, { recursive: true, force: true });
 }
 
 /** Runs a transfer. Returns the paths that disappeared meanwhile. */
-async function pass(
+async function runPass(
   args: readonly string[],
   input: Uint8Array,
   progress: Progress,
@@ -60,32 +60,38 @@ async function pass(
   const vanished: string[] = [];
   await run("rsync", args, {
     input,
-    fine: [someVanished],
+    allowedExitCodes: [someVanished],
     hoursMax: transferHoursMax,
-    onLine: (line) => tell(line, progress),
+    onLine: (line) => reportLine(line, progress),
     onErrorLine: (line) => {
       const [, path] = /^(?:file|directory) has vanished: "(.*)"/.exec(line) ?? [];
-      if (path !== undefined) remember(vanished, plain(path));
+      if (path !== undefined) remember(vanished, unescapePath(path));
     },
-  }).catch(explain);
+  }).catch(rethrowWithAdvice);
   return vanished;
 }
 
-const how = [
-  ...["--recursive", "--links", "--times", "--executability", "--delete"],
+const transferFlags = [
+  "--recursive",
+  "--links",
+  "--times",
+  "--executability",
+  "--delete",
   // Compares fractions of a second too: a file may change twice in one.
   "--modify-window=-1",
-  ...["--from0", "--include-from=-"],
+  "--from0",
+  "--include-from=-",
   // Hidden from the transfer only, so that such files in the target are deleted.
   ...[temporaryForm, ...temporaryDirectories.map((name) => `${name}/`)].map(
-    (form) => `--filter=hide ${form}`,
+    (pattern) => `--filter=hide ${pattern}`,
   ),
   // What happened to a path (`recv` or `del.`), its length, and the path.
-  ...["--outbuf=L", "--out-format=%o %l %n"],
+  "--outbuf=L",
+  "--out-format=%o %l %n",
 ];
 
-/** Lists the files whose names have the form of rsync's temporary files. `others` are in Latin-1: one letter a byte. */
-async function suspectsAt(
+/** Lists the files that are named like rsync's temporary files. `others` are in Latin-1: one character per byte. */
+async function listTemporaryCandidates(
   url: string,
 ): Promise<{ readonly temporary: readonly string[]; readonly others: readonly string[] }> {
   const temporary: string[] = [];
@@ -94,24 +100,24 @@ async function suspectsAt(
   const listing = ["--recursive", "--links", "--list-only", "--no-human-readable", ...filters];
   await run("rsync", [...polite, ...listing, "--", url], {
     // The transfer itself reports what cannot be read.
-    fine: [someMissing, someVanished],
+    allowedExitCodes: [someMissing, someVanished],
     hoursMax: transferHoursMax,
     onLine: (line) => {
       const [, kind, mode = "", text = ""] = /^([dl-])(\S{9}) +\d+ \S+ \S+ (.*)$/.exec(line) ?? [];
-      const path = bytesOf(kind === "l" ? text.replace(/ -> .*$/, "") : text);
+      const path = unescapeBytes(kind === "l" ? text.replace(/ -> .*$/, "") : text);
       const name = path.slice(path.lastIndexOf("/") + 1);
       if (
         kind === "d"
           ? temporaryDirectories.includes(name)
           : isTemporary(name, mode.endsWith("------"))
       )
-        remember(temporary, textOf(path));
+        remember(temporary, latin1ToUtf8(path));
       else if (kind !== undefined && kind !== "d") remember(others, path);
     },
-  }).catch(explain);
+  }).catch(rethrowWithAdvice);
   if (others.length === pathsMax)
     throw new SourceError(
-      `${url} has more than ${pathsMax} files named like temporary files of rsync, such as ${JSON.stringify(textOf(others[0] ?? ""))}: import its directories one by one`,
+      `${url} has more than ${pathsMax} files named like temporary files of rsync, such as ${JSON.stringify(latin1ToUtf8(others[0] ?? ""))}: import its directories one by one`,
     );
   return { temporary, others };
 }
@@ -121,42 +127,43 @@ export function remember(paths: string[], path: string): void {
   if (paths.length < pathsMax) paths.push(path);
 }
 
-/** Undoes how rsync prints bytes outside ASCII: `\#` and three octal digits. Returns one letter a byte. */
-const bytesOf = (printed: string): string =>
+/** Undoes rsync's escaping of bytes outside ASCII: `\#` and three octal digits. Returns one character per byte. */
+const unescapeBytes = (printed: string): string =>
   printed.replace(/\\#([0-7]{3})/g, (_, octal: string) =>
     String.fromCharCode(Number.parseInt(octal, 8)),
   );
-const textOf = (bytes: string): string => Buffer.from(bytes, "latin1").toString();
-const plain = (printed: string): string => textOf(bytesOf(printed));
+const latin1ToUtf8 = (bytes: string): string => Buffer.from(bytes, "latin1").toString();
+const unescapePath = (printed: string): string => latin1ToUtf8(unescapeBytes(printed));
 
 /** A backslash escapes only in a pattern that has a wildcard (rsync(1), "PATTERN MATCHING RULES"). */
-const escaped = (path: string): string =>
+const escapePattern = (path: string): string =>
   /[*?[]/.test(path) ? path.replace(/[\\*?[]/g, "\\$&") : path;
 
-/** Reports a line of rsync's output. Directories, which end with a slash, are no files. */
-function tell(line: string, { onFile, onBytes, onOmitted }: Progress): void {
+/** Reports progress from a line of rsync's output. Ignores directories, which end with a slash. */
+function reportLine(line: string, { onFile, onBytes, onOmitted }: Progress): void {
   const [, skipped] = /^skipping non-regular file "(.*)"$/.exec(line) ?? [];
-  if (skipped !== undefined) return onOmitted?.(plain(skipped), "it is neither a file nor a link");
+  if (skipped !== undefined)
+    return onOmitted?.(unescapePath(skipped), "it is neither a file nor a link");
   const [, bytes, path] = /^recv (\d+) (.*[^/])$/.exec(line) ?? [];
   if (path === undefined) return;
-  onFile?.(plain(path));
+  onFile?.(unescapePath(path));
   onBytes?.(Number(bytes));
 }
 
-/** Notes what happened to some paths, and names the first. */
-export function tellAll({ onNote }: Progress, what: string, paths: readonly string[]): void {
+/** Emits a note on what happened to some paths, and lists the first few. */
+export function tellAll({ onNote }: Progress, event: string, paths: readonly string[]): void {
   if (paths.length === 0) return;
-  const named = paths.slice(0, namedMax).map((path) => JSON.stringify(path));
-  const more = paths.length > namedMax ? ` and ${paths.length - namedMax} more` : "";
-  onNote?.(`${what}: ${named.join(", ")}${more}`);
+  const listed = paths.slice(0, listedMax).map((path) => JSON.stringify(path));
+  const more = paths.length > listedMax ? ` and ${paths.length - listedMax} more` : "";
+  onNote?.(`${event}: ${listed.join(", ")}${more}`);
 }
 
-/** Adds what the user can do. */
-function explain(error: unknown): never {
-  const said = error instanceof Error ? error.message : "";
-  if (/auth failed/.test(said))
+/** Rethrows an error, with advice if authentication failed. */
+function rethrowWithAdvice(error: unknown): never {
+  const message = error instanceof Error ? error.message : "";
+  if (/auth failed/.test(message))
     throw new SourceError(
-      `${said}\nuse the address rsync://USER@HOST/MODULE/, and set RSYNC_PASSWORD`,
+      `${message}\nuse the address rsync://USER@HOST/MODULE/, and set RSYNC_PASSWORD`,
     );
   throw error;
 }
