@@ -98,7 +98,7 @@ export class Appender {
     readonly signer: Signer;
     readonly sequence?: number;
   }) {
-    if (options.writers.length === 0) throw new CodedError("NO_SERVER", "no writer is named");
+    if (options.writers.length === 0) throw new CodedError("NO_SERVER", "no writers were given");
     this.#options = options;
     this.#hasExplicitSequence = options.sequence !== undefined;
     this.#sequence = options.sequence ?? sequenceFromClock();
@@ -128,7 +128,7 @@ export class Appender {
     if (this.#queuedCalls >= queuedCallsMax)
       throw new CodedError(
         "BUSY",
-        `${queuedCallsMax} calls of this appender wait: await some of them`,
+        `${queuedCallsMax} calls of this appender are pending; await some of them before appending more`,
       );
     const segments = [...splitIntoBatches(messages)].map((batch) =>
       segmentOf(messageKinds.application, batch),
@@ -165,7 +165,7 @@ export class Appender {
         else if (this.#hasExplicitSequence)
           throw new CodedError(
             "SEQUENCE_USED",
-            `sequence number ${sequence} of this key has other messages, and these were not appended; without a number, an appender takes an unused one`,
+            `sequence number ${sequence} of this key was already used for other messages, so these were not appended; omit the sequence option to get an unused number`,
           );
         sequence = undefined;
       }
@@ -270,11 +270,16 @@ async function appendOnce(
   const response = await askFields(url, request);
   const votes = new Votes(batch, byzantineMax(writers) + 1);
   if (!(await votes.count(writer, response)))
-    throw new ServerError(url, 200, "UNEXPECTED_ANSWER", "the answer names no place in the order");
+    throw new ServerError(
+      url,
+      200,
+      "UNEXPECTED_ANSWER",
+      "the response has no position for the messages",
+    );
   const others = writers.filter((other) => other !== writer);
   const agreed = votes.agreed ?? (await awaitConfirmation(votes, batch, others));
   if (agreed !== undefined) return agreed;
-  const detail = "too few other writers confirm the place that it gives to the messages";
+  const detail = "too few other writers confirm the position that it reports for the messages";
   throw new ServerError(writer, 200, "WRONG_ANSWER", detail);
 }
 

@@ -155,7 +155,7 @@ export class BatchSource {
       this.#adapt(response.length, performance.now() - startedMs);
       return await this.#verifyResponse(server, response, { network, last });
     } catch (error) {
-      if (signal.aborted) return fail("ABORTED", "the answer is not needed any more");
+      if (signal.aborted) return fail("ABORTED", "the response is no longer needed");
       const isEpochOver = error instanceof ServerError && error.code === "OTHER_EPOCH";
       if (isEpochOver && (await this.#provesEpochEnd(server, network)))
         return ok({ kind: "epoch" });
@@ -185,7 +185,7 @@ export class BatchSource {
     const range = read(
       response,
       (value, what) => consensus.rangeShape(fields(2)(value, what)[0], `${what}.range`),
-      "answer",
+      "response",
     );
     if (range.ok && consensus.isEmptyRange(range.value)) return ok({ kind: "nothing" });
     const batches = range.ok ? this.#verifyRange(range.value, cursor) : range;

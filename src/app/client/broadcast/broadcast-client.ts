@@ -36,7 +36,7 @@ export function checkMessages(messages: readonly Uint8Array[], max: number): voi
   if (!Array.isArray(messages) || !messages.every(isUint8Array))
     throw new CodedError(
       "NOT_BYTES",
-      "messages are a list of Uint8Array; make one of a text with Buffer.from(text); nothing was appended",
+      "messages must be an array of Uint8Array; convert a string with Buffer.from(text); nothing was appended",
     );
   const index = messages.findIndex(({ length }) => length > max);
   const tooLong = messages[index];
@@ -45,7 +45,7 @@ export function checkMessages(messages: readonly Uint8Array[], max: number): voi
     messages.length === 1 ? "the message" : `message ${index + 1} of ${messages.length}`;
   throw new CodedError(
     "MESSAGE_TOO_LONG",
-    `${subject} has ${tooLong.length} bytes, and the longest possible one has ${max} (64 KiB${max < limits.messageBytesMax ? " with its signature" : ""}); nothing was appended`,
+    `${subject} has ${tooLong.length} bytes, but the limit is ${max} (64 KiB${max < limits.messageBytesMax ? " with its signature" : ""}); nothing was appended`,
   );
 }
 
@@ -70,7 +70,12 @@ export async function appendMessages(
     timeoutMs: 60_000,
   });
   if (isNatural(index) && isNatural(count)) return { index, count };
-  throw new ServerError(url, 200, "UNEXPECTED_ANSWER", "the answer names no place in the order");
+  throw new ServerError(
+    url,
+    200,
+    "UNEXPECTED_ANSWER",
+    "the response has no position for the messages",
+  );
 }
 
 interface TailFrame {

@@ -59,7 +59,7 @@ export class BroadcastReader {
    * position of this network.
    */
   constructor({ trust, servers, from = 0, onLie }: ReaderOptions) {
-    if (servers.length === 0) throw new CodedError("NO_SERVER", "no server is named");
+    if (servers.length === 0) throw new CodedError("NO_SERVER", "no servers were given");
     this.#trust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
     this.#pool = new ServerPool({ servers, ...(onLie === undefined ? {} : { onLie }) });
     this.#source = new BatchSource(this.#pool, this.#trust);
@@ -78,8 +78,8 @@ export class BroadcastReader {
   #parsePosition(position: Uint8Array): { readonly epoch: number; readonly next: number } {
     const parsed = Listener.placeOf(position);
     if (parsed.ok && parsed.value.group === this.#trust.network.group) return parsed.value;
-    const reason = parsed.ok ? "it is of another network" : parsed.error.detail;
-    throw new CodedError("MALFORMED_POSITION", `this is no position to continue from: ${reason}`);
+    const reason = parsed.ok ? "it belongs to another network" : parsed.error.detail;
+    throw new CodedError("MALFORMED_POSITION", `cannot resume from this position: ${reason}`);
   }
 
   /** Index of the next message. With `now` it is 0 until the first message is read. */
@@ -108,7 +108,11 @@ export class BroadcastReader {
    * version this release lacks, and BUSY if another call is still running.
    */
   async *messages(signal?: AbortSignal): AsyncGenerator<VerifiedMessage> {
-    if (this.#isReading) throw new CodedError("BUSY", "this reader is being read already");
+    if (this.#isReading)
+      throw new CodedError(
+        "BUSY",
+        "this reader is already in use; end the other messages() loop first",
+      );
     this.#isReading = true;
     const stop = stopWith(signal);
     try {
@@ -235,7 +239,7 @@ export class BroadcastReader {
     const known = network();
     const listener = known && Listener.restored(known, this.#trust.verifier, position);
     if (listener?.ok) return listener.value;
-    throw new CodedError("MALFORMED_POSITION", "this is no position to continue from");
+    throw new CodedError("MALFORMED_POSITION", "cannot resume from this position");
   }
 
   async #atSnapshot(signal: AbortSignal): Promise<Listener | undefined> {

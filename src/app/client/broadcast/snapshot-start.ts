@@ -76,7 +76,7 @@ function fetchPiece(
     });
     return sha256(response) === digest
       ? ok(response)
-      : wrong("a piece of the state has other bytes");
+      : wrong("a piece of the state does not match its digest");
   });
 }
 

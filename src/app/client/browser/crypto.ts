@@ -66,7 +66,7 @@ function decodePoint(bytes: Uint8Array): typeof ed25519.Point.BASE | undefined {
 }
 
 export function createPrivateKey(): never {
-  throw new InvariantError("nothing is signed in a browser");
+  throw new InvariantError("signing is not supported in a browser");
 }
 
 export const sign: () => never = createPrivateKey;

@@ -64,7 +64,7 @@ export class SealedReader {
    */
   async *contents(countMax: number): AsyncGenerator<Content> {
     const count = readBigEndian(await this.whole(countBytes));
-    if (count > countMax) throw malformed(`it names ${count} contents`);
+    if (count > countMax) throw malformed(`it lists too many blobs (${count})`);
     const header = await this.whole(count * entryBytes);
     for (let offset = 0; offset < header.length; offset += entryBytes) {
       const digest = toHex(header.subarray(offset, offset + digestBytes)) as Digest;
@@ -96,7 +96,7 @@ export class SealedReader {
   async #decrypt(): Promise<void> {
     if (this.#ciphertext.length === 0) {
       const piece = await this.#pieces.next();
-      if (piece.done === true) throw malformed("it ends too early");
+      if (piece.done === true) throw malformed("it is truncated");
       this.#ciphertext = piece.value;
     }
     this.#plaintext = this.#decipher.update(this.#ciphertext.subarray(0, decryptStepBytes));
@@ -110,5 +110,8 @@ export class SealedReader {
 }
 
 function malformed(reason: string): CodedError {
-  return new CodedError("MALFORMED_EMBARGO", `the publisher sealed something else: ${reason}`);
+  return new CodedError(
+    "MALFORMED_EMBARGO",
+    `the decrypted content of the embargo is malformed: ${reason}`,
+  );
 }

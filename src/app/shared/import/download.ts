@@ -92,7 +92,7 @@ export class Download {
     if (statusCode === 206 && !this.#continues(headers["content-range"], etag)) {
       this.#etag = undefined;
       await body.dump();
-      throw new PassingError(`${this.#options.url} answers with another part than requested`);
+      throw new PassingError(`${this.#options.url} returned a range other than the requested one`);
     }
     if (statusCode !== 206) await this.#restart(etag, headers["content-encoding"] !== undefined);
     for await (const piece of piecesOf(response)) await this.#append(piece);
@@ -129,7 +129,7 @@ export class Download {
     const expectedHash = hashIn(this.#options.expected);
     if (expectedHash !== undefined && this.#hash.digest("hex") !== expectedHash.hex)
       throw new SourceError(
-        `${this.#options.url} is not what its index says; the archive may be updating`,
+        `${this.#options.url} does not match the hash in its index; the archive may be updating`,
       );
   }
 

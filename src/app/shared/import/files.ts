@@ -72,7 +72,11 @@ export class DirectorySource implements Source {
       throw new SourceError(`${this.#directory} is not a directory`);
     const temporary: string[] = [];
     for await (const path of temporaryIn(this.#directory)) remember(temporary, path);
-    tellAll(progress, "rsync has not finished here, and its temporary files count too", temporary);
+    tellAll(
+      progress,
+      "rsync has not finished in this directory, so its temporary files are imported too",
+      temporary,
+    );
     return this.#directory;
   }
 

@@ -47,7 +47,7 @@ export async function openSource(
 ): Promise<Source> {
   if (also.length > 0 && ["dir", "rsync", "git"].includes(kind))
     throw new SourceError(
-      `a source of kind ${kind} leads to no other place: leave out --also, or also in [[import]]`,
+      `a source of kind ${kind} follows no redirects or links; remove --also, or the key also in [[import]]`,
     );
   const { suites = [], components = [], architectures = [], packages = [], lock } = options;
   switch (kind) {

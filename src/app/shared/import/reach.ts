@@ -75,6 +75,6 @@ export class Reach {
 
 function privateAddressError(host: string): SourceError {
   return new SourceError(
-    `the source leads to ${host}, within this network; to allow it: --also URL, or also in [[import]]`,
+    `the source leads to ${host}, a private address; to allow it, use --also URL, or the key also in [[import]]`,
   );
 }

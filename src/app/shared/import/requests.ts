@@ -124,10 +124,10 @@ export class Requests {
 function redirectTarget({ statusCode, headers }: Dispatcher.ResponseData, from: string): string {
   const { location } = headers;
   if (typeof location !== "string" || !URL.canParse(location, from))
-    throw new SourceError(`${from}: HTTP ${statusCode} without an address to go to`);
+    throw new SourceError(`${from}: HTTP ${statusCode} without a valid Location header`);
   const next = new URL(location, from).href;
   if (/^https?:/.test(next)) return next;
-  throw new SourceError(`${from} leads to ${next}, which is not HTTP`);
+  throw new SourceError(`${from} redirects to ${next}, which is not HTTP`);
 }
 
 /** Splits a proxy's URL into the address and the credentials, which may lack a password. */
@@ -156,7 +156,7 @@ function toSourceError(url: string, error: unknown): SourceError {
   const { code = "", message = String(error) } = error as { code?: string; message?: string };
   if (/Proxy.*\b407\b/i.test(message))
     return new SourceError(
-      `${url}: the proxy asks for a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
+      `${url}: the proxy requires a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
     );
   const detail = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
   return transientCodes.test(code) ? new PassingError(detail) : new SourceError(detail);

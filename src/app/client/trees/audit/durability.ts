@@ -33,7 +33,7 @@ export async function askDurability(
         const wire = await askBytes(url, limits.auditReportBytesMax, { timeoutMs, signal });
         const report = readReport(wire, { group, verifier });
         if (report.ok && report.value.by === key) return report.value;
-        throw new CodedError("WRONG_ANSWER", "this is not the report of that writer");
+        throw new CodedError("WRONG_ANSWER", "the response is not a valid report of that writer");
       },
     });
     return [...answers.values()];

@@ -43,10 +43,10 @@ export async function askSigned(trust: Trust, url: string, bytesMax = 0): Promis
   const signature = bytesMember(headers.get("signature"), "smalti");
   const unsigned = { status, height, content, receipt: undefined };
   if (typeof claim === "string") return { ...unsigned, problem: claim };
-  if (signature?.length !== 64) return { ...unsigned, problem: "the answer carries no signature" };
+  if (signature?.length !== 64) return { ...unsigned, problem: "the response has no signature" };
   const receipt = { claim, signature };
   if (!isSigned(receipt, trust.verifier))
-    return { ...unsigned, problem: "the signature of the answer is invalid" };
+    return { ...unsigned, problem: "the signature of the response is invalid" };
   return { status, height, content, receipt, problem: undefined };
 }
 
@@ -90,13 +90,13 @@ function parseClaim(
   },
 ): ServedClaim | string {
   const input = parseDictionaryHeader(headers.get("signature-input"))?.get("smalti");
-  if (input === undefined) return "the host did not sign its answer";
+  if (input === undefined) return "the host did not sign its response";
   const [, parameters] = input;
   const [key, created] = [parameters.get("keyid"), parameters.get("created")];
   if (!isPublicKey(key) || typeof created !== "number") return "the signature names no host key";
-  if (!Number.isSafeInteger(context.height)) return "the answer has no height";
+  if (!Number.isSafeInteger(context.height)) return "the response has no height";
   if (headers.get("smalti-network") !== context.trust.network.group)
-    return "the answer is from another network";
+    return "the response is from another network";
   const claim: ServedClaim = {
     group: context.trust.network.group,
     key,
@@ -112,7 +112,7 @@ function parseClaim(
   const signatureInput = headers.get("signature-input") ?? "";
   return signatureInput === `smalti=${signatureParams(claim)}`
     ? claim
-    : "the signature does not cover what a receipt covers";
+    : "the signature does not cover the fields of a receipt";
 }
 
 function contentDigest(headers: Headers, status: number): Digest | undefined {

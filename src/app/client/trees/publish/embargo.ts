@@ -248,7 +248,7 @@ export async function listEmbargoes(
 function mostFrequent(rows: readonly ListedEmbargo[]): ListedEmbargo {
   const variants = rows.map(({ phase, untilMs, mayAppear }) => `${phase} ${untilMs} ${mayAppear}`);
   const votes = variants.map((key) => variants.filter((other) => other === key).length);
-  return defined(rows[votes.indexOf(Math.max(...votes))], "somebody listed it");
+  return defined(rows[votes.indexOf(Math.max(...votes))], "at least one server listed the embargo");
 }
 
 function isListedEmbargo(
@@ -276,7 +276,7 @@ export async function changeEmbargo(options: {
   const { sealedTree: tree, baseHeight, leaves, untilMs, ...rest } = options;
   const [first] = leaves;
   if (first === undefined)
-    throw new CodedError("NOT_FOUND", `there is no sealed content in ${tree} any more`);
+    throw new CodedError("NOT_FOUND", `${tree} no longer contains encrypted content`);
   const [path, leaf] = first;
   const changes =
     untilMs === undefined

@@ -10,7 +10,10 @@ export class LocalTreeError extends Error {
 
 /** Error for a file that vanished or changed during the command. No server is to blame. */
 export function changedWhile(file: string): LocalTreeError {
-  return new LocalTreeError(`${file} changed while it was published; run again`, "LOCAL_CHANGED");
+  return new LocalTreeError(
+    `${file} changed while it was being published; run the command again`,
+    "LOCAL_CHANGED",
+  );
 }
 
 /** Turns a system error into one that names the local file. */

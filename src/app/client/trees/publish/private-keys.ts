@@ -100,7 +100,7 @@ export function refuseSecret(
 
 function unsafeKeyError(label: string, secret: string, advice: string): LocalTreeError {
   return new LocalTreeError(
-    `${label} contains ${secret}, which everybody could read; it was not sent. Keep secrets outside of what you publish${advice}`,
+    `${label} contains ${secret}, which would become public; it was not sent. Remove secrets from what you publish${advice}`,
     "KEY_UNSAFE",
   );
 }

@@ -247,7 +247,7 @@ async function submitWithFailover(
   const refusal = refusalOfMost(writerErrors, agreementThreshold(trust, writers));
   if (refusal) throw refusal;
   const lines = errors.map(({ message }) => `\n  ${message}`);
-  throw new CodedError("NO_QUORUM", `no writer accepted it${lines.join("")}`);
+  throw new CodedError("NO_QUORUM", `no writer accepted the update${lines.join("")}`);
 }
 
 function isNotAWriter(error: unknown): boolean {
@@ -297,7 +297,7 @@ async function awaitReceipt(
   }
   throw new CodedError(
     "NO_QUORUM",
-    `${writer}: ${id} was not ordered within ${settleMs / 1000} s, although it may be later; see smalti status, and run the same command again`,
+    `${writer}: ${id} was not ordered within ${settleMs / 1000} s, but may still be; see smalti status, and run the same command again`,
   );
 }
 
@@ -329,7 +329,7 @@ async function pollReceipt(
       `the receipt does not verify: ${verified.error.detail}`,
     );
   if (verified.value.id !== id)
-    throw new ServerError(server, 200, "WRONG_PROOF", "the receipt is of another update");
+    throw new ServerError(server, 200, "WRONG_PROOF", "the receipt is for another update");
   return { receipt: withHops(receipt, trust), verified: verified.value };
 }
 

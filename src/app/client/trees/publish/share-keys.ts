@@ -42,7 +42,7 @@ export async function shareRecipients(
     if (waitedMs >= quorumMs)
       throw new CodedError(
         "NO_QUORUM",
-        `fewer than a quorum of the writers of epoch ${trust.network.epoch} have announced the keys for their shares; see which are down with smalti status, and try again`,
+        `fewer than a quorum of the writers of epoch ${trust.network.epoch} have announced their share encryption keys; run smalti status to see which are down, and try again`,
       );
     await sleep(pollMs);
     // The epoch may have ended, and with it the keys.

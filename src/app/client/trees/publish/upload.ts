@@ -130,7 +130,7 @@ export class Upload {
           writer,
           200,
           "INCOMPLETE",
-          "the writer asks for content that it has received, or that is not in the update",
+          "the writer requests content that it has already received, or that is not in the update",
         );
       await this.#send(target, missing);
     }

@@ -28,7 +28,7 @@ export async function askAny<T>(
     ([server, error]) =>
       `\n  ${error instanceof ServerError ? error.message : `${server}: ${String(error)}`}`,
   );
-  throw new CodedError("NO_SERVER", `no server answers${lines.join("")}`, {
+  throw new CodedError("NO_SERVER", `no server responded${lines.join("")}`, {
     cause: [...errors.values()],
   });
 }

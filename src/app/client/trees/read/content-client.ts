@@ -74,7 +74,7 @@ export class ContentClient {
         if (list.length === bytes && chunksDigest(list) === file.chunks)
           return { ok: true, value: list };
         // The publisher chose the digest of the list. It may be wrong although the server is honest.
-        throw new ServerError(url, 404, "OTHER_CHUNKS", "its list of chunks is not the tree's");
+        throw new ServerError(url, 404, "OTHER_CHUNKS", "its chunk list does not match the tree");
       },
     );
   }
@@ -98,10 +98,10 @@ export class ContentClient {
       const deadlineMs = this.pool.msFor(end - start);
       const bytes = await askBytes(url, end - start, { headers, timeoutMs, deadlineMs, pace });
       if (bytes.length < end - start)
-        throw new ServerError(url, 200, "CUT_SHORT", `only ${bytes.length} bytes came`);
+        throw new ServerError(url, 200, "CUT_SHORT", `received only ${bytes.length} bytes`);
       if (matchesChunkList(bytes, list.subarray(32 * first))) return { ok: true, value: bytes };
       this.#addSuspect(file.digest, server);
-      throw new ServerError(url, 206, "OTHER_CHUNKS", "the bytes are not those in the list");
+      throw new ServerError(url, 206, "OTHER_CHUNKS", "the bytes do not match the chunk list");
     });
   }
 

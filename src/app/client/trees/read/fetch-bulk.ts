@@ -70,12 +70,7 @@ async function fetchFromServer(
     }
     const missingCount = digests.size - received.size;
     if (missingCount > 0 && bytes < fullResponseBytes)
-      throw new ServerError(
-        server,
-        404,
-        "NOT_FOUND",
-        `${missingCount} of the ${name} are not there`,
-      );
+      throw new ServerError(server, 404, "NOT_FOUND", `${missingCount} of the ${name} are missing`);
   } catch (error) {
     if (received.size === 0) throw error;
     pool.rememberFailure(server, error);

@@ -39,6 +39,11 @@ export async function fill(
     await sink.write(piece);
   }
   if (offset < blob.size)
-    throw new ServerError(server, 200, "CUT_SHORT", `only ${offset} of ${blob.size} bytes came`);
+    throw new ServerError(
+      server,
+      200,
+      "CUT_SHORT",
+      `received only ${offset} of ${blob.size} bytes`,
+    );
   return undefined;
 }

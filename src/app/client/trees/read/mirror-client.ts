@@ -222,10 +222,12 @@ export class MirrorClient extends ContentClient {
     const mark = await this.#marks.read();
     this.#seenS = Math.max(this.#seenS, mark?.leaseS ?? 0);
     if (mark !== undefined)
-      await this.#requestSmall<void>("a proof that the log only grew", (server, options) =>
-        compareWithMark(this.#trust, { mark, head }, (from, to) =>
-          consistencyFromTiles(server, { from, to }, options),
-        ),
+      await this.#requestSmall<void>(
+        "a consistency proof for the transparency log",
+        (server, options) =>
+          compareWithMark(this.#trust, { mark, head }, (from, to) =>
+            consistencyFromTiles(server, { from, to }, options),
+          ),
       );
     if (mark === undefined || isNewer(head, mark)) await this.#marks.write(markOf(head));
   }
@@ -284,15 +286,18 @@ export class MirrorClient extends ContentClient {
    */
   consistency(from: number, to?: number): Promise<string> {
     const query = to === undefined ? "" : `?to=${to}`;
-    return this.#requestSmall(`a proof from ${from} leaves on`, async (server, options) => {
-      const url = `${server}/.smalti/consistency/${from}${query}`;
-      const text = proofText(await askBytes(url, limits.proofBytesMax, options));
-      if (!text.ok) return text;
-      const check = () => checkConsistency(this.#trust, text.value);
-      const checked = await verifyAcrossEpochs(this.#trust, server, check);
-      if (!checked.ok) return checked;
-      return this.#withHops(readConsistency(text.value), writeConsistency);
-    });
+    return this.#requestSmall(
+      `a consistency proof from log size ${from}`,
+      async (server, options) => {
+        const url = `${server}/.smalti/consistency/${from}${query}`;
+        const text = proofText(await askBytes(url, limits.proofBytesMax, options));
+        if (!text.ok) return text;
+        const check = () => checkConsistency(this.#trust, text.value);
+        const checked = await verifyAcrossEpochs(this.#trust, server, check);
+        if (!checked.ok) return checked;
+        return this.#withHops(readConsistency(text.value), writeConsistency);
+      },
+    );
   }
 
   /** Adds the hops (epoch-change proofs) to the current epoch, so that the genesis alone verifies the proof offline. */
@@ -311,7 +316,7 @@ export class MirrorClient extends ContentClient {
     const list = names.value;
     const entry = await this.#nodes.lookUp((store) => lookup(store, head.trees, [tree, ...list]));
     if (entry === undefined)
-      throw new AbsentError(`${tree}/${path} is not in height ${head.height}`);
+      throw new AbsentError(`${tree}/${path} does not exist at height ${head.height}`);
     return entry;
   }
 
@@ -376,16 +381,19 @@ export class MirrorClient extends ContentClient {
     { height, trees }: Pick<VerifiedHead, "height" | "trees">,
   ): Promise<void> {
     const url = `/.smalti/proof/${height}/${path.split("/").map(encodeURIComponent).join("/")}`;
-    await this.#requestSmall<undefined>(`the way to ${path}`, async (server, options) => {
-      const bytes = await askBytes(`${server}${url}`, limits.proofBytesMax, options);
-      const text = proofText(bytes);
-      const parsed = text.ok ? readPathProof(text.value) : text;
-      if (!parsed.ok) return parsed;
-      const entry = entryIn(parsed.value.nodes, trees, { path: path.split("/") });
-      if (!entry.ok) return entry;
-      for (const node of parsed.value.nodes) this.#nodes.keep(nodeDigest(node), node);
-      return { ok: true, value: undefined };
-    });
+    await this.#requestSmall<undefined>(
+      `the directories above ${path}`,
+      async (server, options) => {
+        const bytes = await askBytes(`${server}${url}`, limits.proofBytesMax, options);
+        const text = proofText(bytes);
+        const parsed = text.ok ? readPathProof(text.value) : text;
+        if (!parsed.ok) return parsed;
+        const entry = entryIn(parsed.value.nodes, trees, { path: path.split("/") });
+        if (!entry.ok) return entry;
+        for (const node of parsed.value.nodes) this.#nodes.keep(nodeDigest(node), node);
+        return { ok: true, value: undefined };
+      },
+    );
   }
 
   /** @deprecated Use {@link fetchPathNodes}. */

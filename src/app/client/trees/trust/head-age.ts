@@ -37,12 +37,12 @@ export function checkAge(
   if (behindS > Math.max(5, maxAgeS / 10))
     throw new StaleError(
       "CLOCK_WRONG",
-      `the clock of this machine is wrong: it is at least ${formatAge(behindS)} behind the time at which a quorum of the writers signed, so nobody can say how old height ${height} is; set the clock, or accept any age with: --max-age none`,
+      `the clock of this machine is wrong: it is at least ${formatAge(behindS)} behind the time at which a quorum of the writers signed, so the age of height ${height} is unknown; set the clock, or accept any age with: --max-age none`,
     );
   const ageS = Math.max(nowS, earliestNowS) - leaseS;
   if (ageS > maxAgeS)
     throw new StaleError(
       "STALE",
-      `the newest state is height ${height}, and the writers last vouched for it ${formatAge(ageS)} ago (allowed: ${formatAge(maxAgeS)}): the network has stopped, these servers withhold newer states, or this machine's clock is wrong${hint}`,
+      `the newest state is height ${height}, and the writers last confirmed it ${formatAge(ageS)} ago (allowed: ${formatAge(maxAgeS)}): the network has stopped, these servers withhold newer states, or this machine's clock is wrong${hint}`,
     );
 }

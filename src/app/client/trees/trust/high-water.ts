@@ -192,7 +192,7 @@ export async function compareWithMark(
   if (head.logSize === mark.logSize) {
     if (equalBytes(head.logRoot, mark.logRoot)) return ok(undefined);
     throw new ForkError(
-      `two certified checkpoints of ${mark.logSize} leaves contradict one another: more than f writers cheat`,
+      `two certified checkpoints of ${mark.logSize} leaves contradict one another: more than f writers are Byzantine`,
       contradictions(trust, mark.note, head.note),
     );
   }

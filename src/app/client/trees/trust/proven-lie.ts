@@ -104,7 +104,7 @@ export async function checkReceipt(
     ask: async (server) => {
       const proof = await fetchStateProof(server, trust, target);
       if (proof !== undefined && provenEntry(proof, target, trust).ok) return proof;
-      throw new CodedError("WRONG_ANSWER", "this is no proof of that state");
+      throw new CodedError("WRONG_ANSWER", "the response does not prove that state");
     },
   });
   const [proof] = answers.values();
@@ -118,7 +118,7 @@ export async function checkReceipt(
     return {
       kind: "unknown",
       detail:
-        "this receipt proves nothing: a directory on the way contains a name that begins with a byte order mark; ask the publisher to remove that entry (smalti publish --delete), then get a new receipt",
+        "this receipt proves nothing: a directory along the path contains a name that begins with a byte order mark; ask the publisher to remove that entry (smalti publish --delete), then get a new receipt",
     };
   // Any other fault means that the receipt itself is malformed, and implies nothing about the response.
   return verdict.error.code === "NOT_PROVEN"

@@ -46,9 +46,9 @@ const faults = [
 /** Returns why the signatures do not suffice, from the status lines of gpgv. */
 function findFault(status: string): string | undefined {
   if (/^\[GNUPG:\] ERROR proc_pkt\.plaintext /m.test(status))
-    return "the Release file has a second text, which nobody checks";
+    return "the Release file contains a second text, which is not verified";
   const [, forged] = /^\[GNUPG:\] BADSIG (\w+)/m.exec(status) ?? [];
-  if (forged !== undefined) return `the signature by ${forged} does not fit the Release file`;
+  if (forged !== undefined) return `the signature by ${forged} does not match the Release file`;
   const signatures = status.split(/^\[GNUPG:\] NEWSIG/m).slice(1);
   const faultsFound = signatures.map(signatureFault);
   if (faultsFound.includes(undefined)) return undefined;
@@ -62,7 +62,7 @@ function signatureFault(signature: string): string | undefined {
     const [, key] = line.exec(signature) ?? [];
     if (key !== undefined) return `the key ${key} ${reason}`;
   }
-  return /^\[GNUPG:\] GOODSIG /m.test(signature) ? undefined : "one cannot be checked";
+  return /^\[GNUPG:\] GOODSIG /m.test(signature) ? undefined : "a signature cannot be checked";
 }
 
 /** Returns a keyring that gpgv can read. Vendors publish text files (`.asc`), which apt accepts, but gpgv does not. */

@@ -67,7 +67,7 @@ const packetTraceFile = "packets";
 const advice: readonly (readonly [RegExp, string])[] = [
   [
     /returned error: 30[1278]/,
-    "the repository has another address: the one to which a browser leads, or this one with .git at its end",
+    "the repository has another address, and redirects are not followed: use the URL that a browser ends at, or append .git",
   ],
   [
     /promisor remote/,
@@ -75,7 +75,7 @@ const advice: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /could not read (Username|Password)|Authentication failed/,
-    "it asks for a password, or does not exist: check the address, or use https://USER:PASSWORD@HOST/…",
+    "the repository requires a password, or does not exist: check the address, or use https://USER:PASSWORD@HOST/…",
   ],
 ];
 

@@ -195,12 +195,12 @@ export class HttpSource implements Source {
       if (next === undefined) return;
       page = next.href;
     }
-    throw new SourceError(`${first} has more than ${pagesMax} parts`);
+    throw new SourceError(`${first} has more than ${pagesMax} pages`);
   }
 
   async #fetchPage(web: Web, page: string, isRoot: boolean): Promise<ListingPage> {
     const document = await web.document(page, pageBytesMax);
-    if (document === undefined && isRoot) throw new SourceError(`${page}: nothing is there`);
+    if (document === undefined && isRoot) throw new SourceError(`${page}: not found`);
     if (document === undefined)
       throw new SourceError(`${page} is listed, but does not exist; the source may be updating`);
     if (document.type !== "text/html") throw new SourceError(`${page} is not a directory listing`);

@@ -93,7 +93,7 @@ export class Web {
     const delayMs = waitMs ?? (0.5 + Math.random() / 2) * backoffBaseMs * 2 ** attempt;
     if (delayMs > this.#waitMsMax)
       throw new SourceError(
-        `${message}; it asks to come back in ${Math.ceil(delayMs / 60_000)} minutes`,
+        `${message}; the server asks to retry in ${Math.ceil(delayMs / 60_000)} minutes`,
       );
     if (delayMs > reportedDelayMs)
       this.#progress.onNote?.(`${message}; trying again in ${Math.ceil(delayMs / 1000)} s`);
@@ -251,7 +251,7 @@ class StatusError extends SourceError {
 
   constructor(url: string, status: number) {
     const hint = {
-      401: "; it asks for a password: https://USER:PASSWORD@HOST/…, or a line in ~/.netrc",
+      401: "; the server requires a password: use https://USER:PASSWORD@HOST/…, or add a line to ~/.netrc",
       403: " (forbidden)",
     }[status];
     super(`${url}: HTTP ${status}${hint ?? ""}`);

@@ -83,7 +83,7 @@ function newestOf(versions: Iterable<string>): string | undefined {
 
 /** Whether a published packument is a subset of the registry's: it has no other field, and no field twice. */
 export function isPart(text: string, upstream: Packument): boolean {
-  const subset = readPackument(text, "what was published");
+  const subset = readPackument(text, "the published index.json");
   if (JSON.stringify(subset) !== text || subset.name !== upstream.name) return false;
   const { latest, ...tags } = subset["dist-tags"];
   return (

@@ -81,7 +81,7 @@ export class NpmSource implements Source {
     const selection = selectFromRegistry(this.#selection, progress);
     if (selection.size === 0)
       throw new SourceError(
-        "name packages of the registry: --package NAME[@VERSION] …, or --lock package-lock.json",
+        "no packages from the registry were selected; use --package NAME[@VERSION] …, or --lock package-lock.json",
       );
     const web = new Web(this.#guard, progress);
     try {
@@ -221,7 +221,7 @@ async function fetchPackage(
   );
   if (latest !== upstreamLatest)
     context.progress.onNote?.(
-      `${name}: latest names ${latest} here, since ${upstreamLatest ?? "none"} is left out`,
+      `${name}: latest points to ${latest} in this mirror, since ${upstreamLatest ?? "none"} is left out`,
     );
   await context.staging.placeText(`${name}/index.json`, JSON.stringify(reduced));
 }

@@ -76,7 +76,7 @@ export class PypiSource implements Source {
 
   async bring(work: string, progress: Progress): Promise<string> {
     if (this.#projects.size === 0)
-      throw new SourceError("name projects: --package NAME[==VERSION] …");
+      throw new SourceError("no projects were selected; use --package NAME[==VERSION] …");
     const web = new Web(this.#guard, progress);
     try {
       const staging = await Staging.open(work);

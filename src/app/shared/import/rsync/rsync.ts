@@ -41,7 +41,7 @@ export async function transfer(url: string, directory: string, progress: Progres
   let vanished = await runPass(args, input, progress).catch(async (error: unknown) => {
     // Some releases (Debian's 3.2.7-1+deb12u6) cannot resume a file from the partial directory, and would fail forever.
     if (!/failed verification/.test(String(error))) throw error;
-    progress.onNote?.("rsync could not continue an interrupted file, which is fetched again");
+    progress.onNote?.("rsync could not resume an interrupted file; fetching it again");
     await rm(partial, { recursive: true, force: true });
     return runPass(args, input, progress);
   });
