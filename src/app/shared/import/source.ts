@@ -1,3 +1,4 @@
+import { BoundedMap } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 
 /** An external archive cannot be read, or contradicts its own index. */
@@ -69,25 +70,27 @@ const cachedResultsMax = 64;
 
 /** Memoises `load` for the most recently loaded names. */
 export function remembered<T>(load: (name: string) => Promise<T>): (name: string) => Promise<T> {
-  const cache = new Map<string, Promise<T>>();
+  const cache = new BoundedMap<string, Promise<T>>(cachedResultsMax, "oldest");
   return (name) => {
     const result = cache.get(name) ?? load(name);
     cache.set(name, result);
-    for (const oldest of cache.keys()) if (cache.size > cachedResultsMax) cache.delete(oldest);
     return result;
   };
 }
 
-/** Runs `work` for each item, `atOnce` at a time. Rejects with the first error. */
+/**
+ * Runs `work` for each item, `limit` at a time. Unlike `forEachConcurrent`, it rejects at the first error without
+ * waiting for the running calls: each may download a whole project. The caller ends them by closing its client.
+ */
 export async function parallel<T>(
   items: Iterable<T>,
-  atOnce: number,
+  limit: number,
   work: (item: T) => Promise<void>,
 ): Promise<void> {
-  const left = items[Symbol.iterator]();
+  const queue = items[Symbol.iterator]();
   await Promise.all(
-    Array.from({ length: atOnce }, async () => {
-      for (let next = left.next(); next.done !== true; next = left.next()) await work(next.value);
+    Array.from({ length: limit }, async () => {
+      for (let next = queue.next(); next.done !== true; next = queue.next()) await work(next.value);
     }),
   );
 }

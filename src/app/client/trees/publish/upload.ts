@@ -2,7 +2,7 @@ import { closeSync, openSync, readSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { type Digest, InvariantError, isDigest, limits } from "../../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../../core/mirror/index.ts";
-import { twoAtOnce } from "../../../shared/async/index.ts";
+import { forEachConcurrent } from "../../../shared/async/index.ts";
 import {
   ask,
   askFields,
@@ -30,6 +30,8 @@ export interface PublishProgress {
 
 /** Maximum size of a request with small files, including their headers. */
 const bulkBytes = 8 * 1024 * 1024;
+/** One request is in transit while the writer makes the content of the other durable. */
+const concurrentUploads = 2;
 /** Milliseconds that a writer may take to make content durable, or to get an update ordered. */
 export const settleMs = 120_000;
 
@@ -144,7 +146,7 @@ export class Upload {
       this.#onProgress({ phase: "upload", doneBytes: this.doneBytes, totalBytes, writer });
     };
     const small = missing.filter(({ size }) => size <= limits.packedBlobBytesMax);
-    await twoAtOnce(splitIntoBatches(small), async (batch) => {
+    await forEachConcurrent(splitIntoBatches(small), concurrentUploads, async (batch) => {
       const buffer = this.#buffers.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
       const body = this.#encodeBulk(batch, buffer);
       const headers = { "content-type": "application/vnd.smalti.stream" };
@@ -160,7 +162,7 @@ export class Upload {
       report(batch.reduce((sum, { size }) => sum + size, 0));
     });
     const large = missing.filter(({ size }) => size > limits.packedBlobBytesMax);
-    await twoAtOnce(large, async (blob) => {
+    await forEachConcurrent(large, concurrentUploads, async (blob) => {
       await this.#sendLarge(target, blob, report);
       onLarge(blob.digest);
     });

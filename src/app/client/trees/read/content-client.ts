@@ -1,4 +1,10 @@
-import { type Digest, equalBytes, limits, type Result } from "../../../../core/base/index.ts";
+import {
+  BoundedMap,
+  type Digest,
+  equalBytes,
+  limits,
+  type Result,
+} from "../../../../core/base/index.ts";
 import { chunksDigest, type Leaf } from "../../../../core/mirror/index.ts";
 import { askBytes, type BulkItem, ServerError, stallMs } from "../../../shared/http/index.ts";
 import { ChunkSums } from "./chunk-sums.ts";
@@ -29,7 +35,7 @@ export class ContentClient {
    * File → servers whose bytes do not match its chunk list. An entry has at most the configured servers, and
    * `judgeChunks` removes it.
    */
-  readonly #suspects = new Map<Digest, Set<string>>();
+  readonly #suspects = new BoundedMap<Digest, Set<string>>(suspectFilesMax, "oldest");
 
   constructor(options: PoolOptions) {
     this.pool = new ServerPool(options);
@@ -112,8 +118,6 @@ export class ContentClient {
   #addSuspect(digest: Digest, server: string): void {
     const suspects = this.#suspects.get(digest) ?? new Set();
     this.#suspects.set(digest, suspects.add(server));
-    for (const oldest of this.#suspects.keys())
-      if (this.#suspects.size > suspectFilesMax) this.#suspects.delete(oldest);
   }
 
   /**

@@ -1,4 +1,4 @@
-import type { Digest } from "../../../../core/base/index.ts";
+import { BoundedMap, type Digest } from "../../../../core/base/index.ts";
 import {
   type DirectoryNode,
   DirectoryStore,
@@ -20,7 +20,7 @@ export class FetchedNodes {
    */
   readonly #nodes = new Map<Digest, Uint8Array>();
   /** Cache of parsed nodes. */
-  readonly #parsed = new Map<Digest, DirectoryNode>();
+  readonly #parsed = new BoundedMap<Digest, DirectoryNode>(parsedNodesMax, "all");
 
   constructor(pool: ServerPool) {
     this.#pool = pool;
@@ -50,7 +50,6 @@ export class FetchedNodes {
     const bytes = this.#nodes.get(root);
     const node = bytes === undefined ? undefined : readNode(bytes);
     if (node?.ok !== true) return undefined;
-    if (this.#parsed.size >= parsedNodesMax) this.#parsed.clear();
     this.#parsed.set(root, node.value);
     return node.value;
   }

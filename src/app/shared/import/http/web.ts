@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { utimes } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Digest } from "../../../../core/base/index.ts";
+import { Backoff, type Digest } from "../../../../core/base/index.ts";
 import { readAll } from "../../http/index.ts";
 import { Download, type Expected, hashIn, isAs } from "../download.ts";
 import type { Reach } from "../reach.ts";
@@ -32,8 +32,8 @@ export { atOnceMax, DirectoryError, type Expected };
 const attemptsMax = 4;
 /** Bytes by which an interrupted transfer must have grown to count as progress. */
 const progressBytes = 1024 * 1024;
-/** Base of the exponential backoff in milliseconds: half of the longest delay after the first attempt. */
-const backoffBaseMs = 250;
+/** Longest delay after the first attempt, milliseconds. Jitter shortens each delay by up to half. */
+const firstDelayMs = 500;
 /** Age in milliseconds from which a file's date distinguishes it from later versions. */
 const settledMs = 2000;
 /** Delays longer than this many milliseconds are reported to the user. */
@@ -78,19 +78,23 @@ export class Web {
 
   /** Retries `work` after transient failures. The attempt count restarts whenever `progressed` returns true. */
   async #withRetries<T>(work: () => Promise<T>, progressed = (): boolean => false): Promise<T> {
+    const backoff = new Backoff({ firstMs: firstDelayMs, maxMs: this.#waitMsMax });
     for (let attempt = 1; ; attempt++) {
       try {
         return await work();
       } catch (error) {
-        if (progressed()) attempt = 1;
+        if (progressed()) {
+          attempt = 1;
+          backoff.reset();
+        }
         if (!(error instanceof PassingError) || attempt >= attemptsMax) throw error;
-        await this.#backOff(error, attempt);
+        await this.#backOff(error, backoff.next());
       }
     }
   }
 
-  async #backOff({ message, waitMs }: PassingError, attempt: number): Promise<void> {
-    const delayMs = waitMs ?? (0.5 + Math.random() / 2) * backoffBaseMs * 2 ** attempt;
+  async #backOff({ message, waitMs }: PassingError, backoffMs: number): Promise<void> {
+    const delayMs = waitMs ?? (0.5 + Math.random() / 2) * backoffMs;
     if (delayMs > this.#waitMsMax)
       throw new SourceError(
         `${message}; the server asks to retry in ${Math.ceil(delayMs / 60_000)} minutes`,
