@@ -118,6 +118,8 @@ export async function publishChanges(options: {
   readonly onWitnessed?: (rows: readonly Witnessed[]) => void;
   readonly onProgress?: (progress: PublishProgress) => void;
   /** Called when a writer's receipt is overdue, before the update is sent to another writer too. */
+  readonly onSlowWriter?: (writer: string) => void;
+  /** @deprecated Use `onSlowWriter`. */
   readonly onLate?: (writer: string) => void;
 }): Promise<Published> {
   const { trust, signer, plan, source, embargo } = options;
@@ -142,10 +144,10 @@ export async function publishChanges(options: {
   });
   const writers = await answeringFirst(options.writers);
   const { id } = update;
-  const { onLate } = options;
+  const onSlowWriter = options.onSlowWriter ?? options.onLate;
   const published = await submitWithFailover(
     trust,
-    { writers, id, onLate },
+    { writers, id, onSlowWriter },
     async (writer, signal) => {
       const others = writers.filter((other) => other !== writer);
       const earlyFetches = new EarlyFetches({ record: update.record, plan, signer, others });
@@ -208,11 +210,11 @@ async function submitWithFailover(
   {
     writers,
     id,
-    onLate,
+    onSlowWriter,
   }: {
     readonly writers: readonly string[];
     readonly id: Digest;
-    readonly onLate?: ((writer: string) => void) | undefined;
+    readonly onSlowWriter?: ((writer: string) => void) | undefined;
   },
   submit: (writer: string, signal: AbortSignal) => Promise<void>,
 ): Promise<Settled> {
@@ -226,7 +228,7 @@ async function submitWithFailover(
       // One of f + 1 writers is honest, so another would not help.
       const isLast = ++submissions > trust.network.faults.f || writer === writers.at(-1);
       const tryNext = (): void => {
-        onLate?.(writer);
+        onSlowWriter?.(writer);
         inTrouble("its receipt is late");
       };
       const timer = isLast ? undefined : setTimeout(tryNext, overdueMs);

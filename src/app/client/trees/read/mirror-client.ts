@@ -407,8 +407,13 @@ export class MirrorClient extends ContentClient {
   }
 
   /** Fetches all nodes of one directory, without its subdirectories. */
-  bringDirectory(root: Digest): Promise<void> {
+  fetchDirectory(root: Digest): Promise<void> {
     return this.#nodes.load(root, false);
+  }
+
+  /** @deprecated Use {@link fetchDirectory}. */
+  bringDirectory(root: Digest): Promise<void> {
+    return this.fetchDirectory(root);
   }
 
   /** Clears the cache of directory nodes if it has more than `nodesMax`. A long-lived client must call it regularly. */
