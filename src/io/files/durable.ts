@@ -33,42 +33,40 @@ export async function replaceFile(
     }
     await rename(temporary, path);
   } catch (error) {
-    // On a full disk, what is left of each attempt would fill it further.
+    // On a full disk, the leftovers of each attempt would fill it further.
     await rm(temporary, { force: true });
     throw error;
   }
   await syncDirectory(dirname(path));
 }
 
-/** Parts in one call of the system, which takes 1024 (IOV_MAX). */
+/** Most buffers per system call. The limit is 1024 (IOV_MAX). */
 const partsMax = 1000;
 
 /**
- * Writes all parts, one after the other, from `position` on. Returns the position after the last one. Throws ENOSPC if
- * the disk took only some of the bytes, because the system reports a full disk only to the next write.
+ * Writes all parts consecutively from `position` on. Returns the position after the last one. Throws ENOSPC after a
+ * short write, because the system reports a full disk only to the next write.
  */
 export async function writeWhole(
   file: Pick<OpenFile, "writev">,
   parts: readonly Uint8Array[],
   position: number,
 ): Promise<number> {
-  let at = position;
+  let offset = position;
   for (let i = 0; i < parts.length; i += partsMax) {
-    const some = parts.slice(i, i + partsMax);
-    const length = some.reduce((sum, part) => sum + part.length, 0);
-    const { bytesWritten } = await file.writev(some, at);
+    const batch = parts.slice(i, i + partsMax);
+    const length = batch.reduce((sum, part) => sum + part.length, 0);
+    const { bytesWritten } = await file.writev(batch, offset);
     if (bytesWritten !== length) {
-      const why = `only ${bytesWritten} of ${length} bytes were written: the disk is full, or a quota is exhausted`;
-      throw Object.assign(new CodedError("ENOSPC", why), { syscall: "writev" });
+      const message = `only ${bytesWritten} of ${length} bytes were written: the disk is full, or a quota is exhausted`;
+      throw Object.assign(new CodedError("ENOSPC", message), { syscall: "writev" });
     }
-    at += length;
+    offset += length;
   }
-  return at;
+  return offset;
 }
 
-/**
- * The file system of this machine. Creates files with mode 0600 and directories with 0700; follows no symbolic links.
- */
+/** The local file system. It creates files with mode 0600 and directories with 0700, and follows no symbolic links. */
 export const nodeFiles: FileSystem = {
   open: async (path, flags) => new NodeFile(await open(path, flags | constants.O_NOFOLLOW, 0o600)),
   mkdir: async (path) => void (await mkdir(path, { recursive: true, mode: 0o700 })),

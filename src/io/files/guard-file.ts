@@ -13,11 +13,14 @@ import { sha256Bytes } from "../../core/crypto/index.ts";
 import { type FileSystem, type OpenFile, StorageError } from "../ports/index.ts";
 import { nodeFiles, writeWhole } from "./durable.ts";
 
-/** The newest round and checkpoint that this host signed. */
+/**
+ * The content of the guard, the last-signed record that prevents double signing: the newest round and checkpoint that
+ * this host signed.
+ */
 export interface GuardRow {
   readonly round: number;
   /**
-   * Whether the host may have signed more than this. Then it must ask other writers before it signs again (`dag.md`
+   * Whether the host may have signed more than this. If so, it must query other writers before it signs again (`dag.md`
    * §12).
    */
   readonly isReturning: boolean;
@@ -26,7 +29,7 @@ export interface GuardRow {
 }
 
 const slotBytes = 512;
-const emptyRow: GuardRow = {
+const emptyRecord: GuardRow = {
   round: 0,
   isReturning: false,
   checkpointSize: 0,
@@ -71,7 +74,10 @@ function decodeSlot(slot: Buffer): Slot | undefined {
   return decoded.ok ? decoded.value : undefined;
 }
 
-/** An opened guard. `isWhole` is false if the file was missing or damaged, or says itself that it may be incomplete. */
+/**
+ * An opened guard. `isWhole` is false if the file was missing or damaged, or if its record is flagged as possibly
+ * incomplete.
+ */
 export interface OpenedGuard {
   readonly guard: GuardFile;
   readonly row: GuardRow;
@@ -83,7 +89,7 @@ export async function createGuard(path: string, files: FileSystem = nodeFiles): 
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL;
   const handle = await files.open(path, flags);
   try {
-    const slots = [0, 1].map((sequence) => encodeSlot({ sequence, row: emptyRow }));
+    const slots = [0, 1].map((sequence) => encodeSlot({ sequence, row: emptyRecord }));
     await writeWhole(handle, slots, 0);
     await handle.datasync();
   } finally {
@@ -92,7 +98,7 @@ export async function createGuard(path: string, files: FileSystem = nodeFiles): 
   await files.syncDirectory(dirname(path));
 }
 
-/** Opens a guard. Creates an empty one if it is missing; `isWhole` is false then. */
+/** Opens a guard. If it is missing, creates an empty one and reports `isWhole` as false. */
 export async function openGuard(path: string, files: FileSystem = nodeFiles): Promise<OpenedGuard> {
   const handle = await files.open(path, constants.O_RDWR | constants.O_CREAT);
   return readGuard(path, handle, files).catch(async (error: unknown) => {
@@ -120,12 +126,15 @@ async function readGuard(path: string, handle: OpenFile, files: FileSystem): Pro
   await files.syncDirectory(dirname(path));
   return {
     guard: new GuardFile(path, handle, newest?.sequence ?? 1),
-    row: newest?.row ?? emptyRow,
+    row: newest?.row ?? emptyRecord,
     isWhole,
   };
 }
 
-/** A guard file. It has two slots that are written in turn, so a torn write leaves the previous row intact. */
+/**
+ * The file of the guard (last-signed record). Its two slots are written alternately, so a torn write leaves the
+ * previous record intact.
+ */
 export class GuardFile {
   readonly #path: string;
   readonly #handle: OpenFile;
@@ -138,7 +147,7 @@ export class GuardFile {
     this.#sequence = sequence;
   }
 
-  /** Writes a row durably. After one failure all later calls fail too. */
+  /** Writes a record durably. After one failure all later calls fail too. */
   async write(row: GuardRow): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
     this.#sequence++;

@@ -7,31 +7,31 @@ import { StorageError } from "../ports/index.ts";
 
 /**
  * Prevents a second process from starting with the same identity. The process that listens on the identity's socket
- * holds the lock, and the kernel releases it when the process ends in any way. Linux has socket names without files for
- * this. Throws IDENTITY_IN_USE.
+ * holds the lock, and the kernel releases it however the process ends. On Linux it is an abstract socket, which has no
+ * file. Throws IDENTITY_IN_USE.
  */
 export async function lockIdentity(key: PublicKey): Promise<{ release(): Promise<void> }> {
   const isLinux = process.platform === "linux";
   const path = isLinux ? `\0smalti-${key}` : join(tmpdir(), `smalti-${key.slice(0, 32)}.sock`);
   const server = createServer((socket) => socket.destroy());
-  if (!(await listens(server, path))) {
-    if (isLinux || (await answers(path))) throw taken(key);
+  if (!(await tryListen(server, path))) {
+    if (isLinux || (await hasListener(path))) throw identityInUseError(key);
     await unlink(path);
-    if (!(await listens(server, path))) throw taken(key);
+    if (!(await tryListen(server, path))) throw identityInUseError(key);
   }
   server.unref();
   return { release: () => new Promise((resolve) => server.close(() => resolve())) };
 }
 
-function taken(key: PublicKey): StorageError {
+function identityInUseError(key: PublicKey): StorageError {
   return new StorageError(
     "IDENTITY_IN_USE",
     `another process runs with the identity ${key.slice(0, 16)}…; two hosts with one key would sign contradicting blocks. Stop the other one first`,
   );
 }
 
-/** Listens on a path. Returns false if it is taken. */
-function listens(server: Server, path: string): Promise<boolean> {
+/** Listens on a path. Returns false if it is in use. */
+function tryListen(server: Server, path: string): Promise<boolean> {
   return new Promise((resolve, reject) => {
     const onError = (error: NodeJS.ErrnoException): void => {
       if (error.code === "EADDRINUSE") resolve(false);
@@ -45,8 +45,8 @@ function listens(server: Server, path: string): Promise<boolean> {
   });
 }
 
-/** Whether a process listens on a path. Otherwise the socket file is left over from one that ended. */
-function answers(path: string): Promise<boolean> {
+/** Whether a process listens on a path. If none does, the socket file is stale. */
+function hasListener(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path, () => {
       socket.destroy();

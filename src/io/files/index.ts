@@ -1,3 +1,10 @@
+/**
+ * Durable access to single files: atomic replacement and the real `FileSystem` (`durable.ts`; read it
+ * first), the guard or last-signed record that prevents double signing (`guard-file.ts`), key files
+ * (`key-files.ts`), and the lock that keeps two processes from running with one identity
+ * (`identity-lock.ts`). `node-file.ts` syncs small writes on the main thread while the disk is fast.
+ */
+
 export { nodeFiles, replaceFile, syncDirectory, writeWhole } from "./durable.ts";
 export {
   createGuard,

@@ -18,13 +18,13 @@ export interface LoadedKey {
   readonly role: KeyRole;
   readonly publicKey: PublicKey;
   readonly signer: Signer;
-  /** 32 bytes. Only the links need it, for their certificate. */
+  /** The private key, 32 bytes. Only the links between writers need it, for their TLS certificate. */
   readonly seed: Uint8Array;
 }
 
 /**
- * Creates a key file with mode 0600, in a directory that may be there already: it belongs to the user, who chose its
- * mode. Never overwrites a file. Throws KEY_EXISTS.
+ * Creates a key file with mode 0600. If its directory exists, it keeps the mode that the user chose. Never overwrites a
+ * file. Throws KEY_EXISTS.
  */
 export async function createKeyFile(path: string, role: KeyRole): Promise<LoadedKey> {
   const { publicKey, seed, signer } = newKey();
@@ -94,7 +94,7 @@ async function openExclusively(path: string): Promise<FileHandle> {
   }
 }
 
-/** Loads a key file, of any role unless one is needed. Throws KEY_MALFORMED, and the errors of `readSecret`. */
+/** Loads a key file, and checks its role if `role` is given. Throws KEY_MALFORMED, and the errors of `readSecret`. */
 export async function loadKeyFile(path: string, role?: KeyRole): Promise<LoadedKey> {
   return parseKey(path, await readSecret(path), role);
 }
@@ -138,16 +138,16 @@ export async function readSecretBytes(path: string): Promise<Uint8Array> {
   }
 }
 
-/** Reads a file with the key of another program, or with a share, whatever its mode. Throws KEY_MISSING. */
+/** Reads a file with another program's key, or with a secret share, without checking its mode. Throws KEY_MISSING. */
 export async function readForeignSecret(path: string): Promise<Uint8Array> {
   return readFile(path).catch(({ code }: NodeJS.ErrnoException) => {
     throw new StorageError("KEY_MISSING", `cannot read ${describeSecretPath(path)} (${code})`);
   });
 }
 
-function parseKey(path: string, text: string, needed: KeyRole | undefined): LoadedKey {
-  const malformed = (why: string): StorageError =>
-    new StorageError("KEY_MALFORMED", `${path} is not a key file: ${why}`);
+function parseKey(path: string, text: string, requiredRole: KeyRole | undefined): LoadedKey {
+  const malformed = (reason: string): StorageError =>
+    new StorageError("KEY_MALFORMED", `${path} is not a key file: ${reason}`);
   let parsed: { role?: unknown; publicKey?: unknown; seed?: unknown };
   try {
     parsed = JSON.parse(text) as typeof parsed;
@@ -155,10 +155,10 @@ function parseKey(path: string, text: string, needed: KeyRole | undefined): Load
     throw malformed("it is not JSON");
   }
   const { publicKey, seed } = parsed;
-  const role = roles.find((one) => one === parsed.role);
-  if (role === undefined || role !== (needed ?? role))
+  const role = roles.find((candidate) => candidate === parsed.role);
+  if (role === undefined || role !== (requiredRole ?? role))
     throw malformed(
-      `its role is "${String(parsed.role)}", but "${needed ?? roles.join(", ")}" is needed`,
+      `its role is "${String(parsed.role)}", but "${requiredRole ?? roles.join(", ")}" is needed`,
     );
   if (!isPublicKey(publicKey) || !isPublicKey(seed))
     throw malformed("publicKey and seed must be 64 hex digits");

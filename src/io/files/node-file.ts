@@ -2,28 +2,28 @@ import { fdatasyncSync, writevSync } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
 import type { OpenFile } from "../ports/index.ts";
 
-/** Up to this many bytes are written synchronously: the detour through the thread pool would cost more. */
-const spotBytesMax = 64 * 1024;
+/** Up to this many bytes are written synchronously, because a round trip through the thread pool would cost more. */
+const inlineBytesMax = 64 * 1024;
 /** If syncs take longer than this on average, milliseconds, they run in the thread pool. */
-const spotSyncMs = 4;
+const inlineSyncMsMax = 4;
 /** Weight of the newest sync in that moving average. */
-const newest = 1 / 8;
+const smoothingFactor = 1 / 8;
 /** Number of syncs in the thread pool after which a slow disk is tried synchronously again. */
-const retryAfter = 1024;
+const retryInlineAfter = 1024;
 
 /**
- * A file of a log or guard. While the disk is fast, it writes and syncs small amounts synchronously: a host waits for
- * each sync anyway, and two detours through the thread pool take longer than the disk. Large writes and slow disks use
- * the pool, so that they do not block the event loop.
+ * A file of a record log or guard. While the disk is fast, it writes and syncs small amounts synchronously: a host
+ * waits for each sync anyway, and two round trips through the thread pool take longer than the disk. Large writes and
+ * slow disks use the pool, so that they do not block the event loop.
  */
 export class NodeFile implements OpenFile {
   readonly #handle: FileHandle;
   /** Bytes written since the last sync. */
-  #unsynced = 0;
+  #unsyncedBytes = 0;
   /** Moving average of the duration of a synchronous sync, milliseconds. */
-  #usualMs = 0;
+  #averageSyncMs = 0;
   /** Syncs in the thread pool since the disk became slow. */
-  #pooled = 0;
+  #pooledSyncs = 0;
 
   constructor(handle: FileHandle) {
     this.#handle = handle;
@@ -54,25 +54,25 @@ export class NodeFile implements OpenFile {
     position: number,
   ): Promise<{ readonly bytesWritten: number }> {
     const length = parts.reduce((sum, part) => sum + part.length, 0);
-    this.#unsynced += length;
-    if (length > spotBytesMax) return this.#handle.writev([...parts], position);
+    this.#unsyncedBytes += length;
+    if (length > inlineBytesMax) return this.#handle.writev([...parts], position);
     return { bytesWritten: writevSync(this.#handle.fd, parts, position) };
   }
 
   async datasync(): Promise<void> {
-    const isSmall = this.#unsynced <= spotBytesMax;
-    this.#unsynced = 0;
-    if (!isSmall || !this.#isQuick) return this.#handle.datasync();
+    const isSmall = this.#unsyncedBytes <= inlineBytesMax;
+    this.#unsyncedBytes = 0;
+    if (!isSmall || !this.#isDiskFast) return this.#handle.datasync();
     const startedMs = performance.now();
     fdatasyncSync(this.#handle.fd);
-    this.#usualMs += newest * (performance.now() - startedMs - this.#usualMs);
+    this.#averageSyncMs += smoothingFactor * (performance.now() - startedMs - this.#averageSyncMs);
   }
 
-  get #isQuick(): boolean {
-    if (this.#usualMs <= spotSyncMs) return true;
-    if (++this.#pooled < retryAfter) return false;
-    this.#pooled = 0;
-    this.#usualMs = 0;
+  get #isDiskFast(): boolean {
+    if (this.#averageSyncMs <= inlineSyncMsMax) return true;
+    if (++this.#pooledSyncs < retryInlineAfter) return false;
+    this.#pooledSyncs = 0;
+    this.#averageSyncMs = 0;
     return true;
   }
 

@@ -12,9 +12,9 @@ export function describeSecretPath(path: string): string {
 }
 
 function couldBeSecret(path: string): boolean {
-  // JSON, PEM and the other formats with several lines or words in quotes.
+  // JSON, PEM and other formats that have several lines or quoted strings.
   if (/[\n\r{}"]|PRIVATE KEY/.test(path)) return true;
-  // Hex and base64. The latter has slashes, but they name no directory that exists.
+  // Hex and base64. Base64 may contain slashes, but they do not name an existing directory.
   const unknownPart = existsSync(dirname(path)) ? basename(path) : path;
   return /[\w+/=-]{32}/.test(unknownPart) && !/\.[a-z]{2,8}(-\d+)?$/.test(unknownPart);
 }

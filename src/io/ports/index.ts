@@ -1,3 +1,10 @@
+/**
+ * The storage interfaces that a host depends on, and their errors: `FileSystem`, `RecordLog` (used for
+ * the write-ahead log), `StateStore`, `BlobStore` and `Bucket`. `io/files` and `io/storage` implement
+ * them for a real machine, and the simulation has its own disk and stores. This file is the whole
+ * module.
+ */
+
 import type { Digest } from "../../core/base/index.ts";
 
 /** An open file. Positions and lengths are in bytes. */
@@ -25,7 +32,7 @@ export interface OpenFile {
   close(): Promise<void>;
 }
 
-/** The part of a file system that logs and guards use. Flags are those of `node:fs`. */
+/** The part of a file system that record logs and the guard use. Flags are those of `node:fs`. */
 export interface FileSystem {
   open(path: string, flags: number): Promise<OpenFile>;
   mkdir(path: string): Promise<void>;
@@ -49,7 +56,10 @@ export interface LogRecord {
   readonly bytes: Uint8Array;
 }
 
-/** An append-only log with checksums. Appended records are durable once a later `sync` resolves. */
+/**
+ * An append-only log with checksums. It backs the write-ahead log, the blob packs and a few small logs. Appended
+ * records are durable once a later `sync` resolves.
+ */
 export interface RecordLog {
   /** Position of the next record. */
   readonly end: Position;
@@ -86,9 +96,9 @@ export interface FrozenState {
 export interface StateStore {
   get(key: string): Uint8Array | undefined;
   /**
-   * Writes all parts atomically. They are visible at once, and durable soon: after a crash the log restores them. A
-   * function is called only if its value is needed before another one replaces it. Later parts override earlier ones.
-   * The store may keep a map without copying it, so the caller must not change it any more.
+   * Writes all parts atomically. They are visible immediately, and durable soon; after a crash the write-ahead log
+   * restores them. A function value is called only if it is needed before another value replaces it. Later parts
+   * override earlier ones. The store may keep a map without copying it, so the caller must not modify it afterwards.
    */
   write(...parts: readonly Iterable<readonly [string, StateValue]>[]): void;
   /** Entries with `start` ≤ key < `end`, in ascending key order, or descending with `reverse`. */
@@ -120,19 +130,22 @@ export interface PartialBlob {
   readonly by?: string;
 }
 
-/** A stored blob with whose first `prefix` and last `suffix` bytes another one begins and ends. */
+/** A delta against the stored blob `digest`: the new blob reuses its first `prefix` and last `suffix` bytes. */
 export interface Splice {
   readonly digest: Digest;
   readonly prefix: number;
   readonly suffix: number;
 }
 
-/** Blobs by SHA-256. Their bytes are verified before they are stored, and again before they are handed out. */
+/**
+ * Content-addressed storage of blobs by SHA-256. Bytes are verified before they are stored, and again when they are
+ * read.
+ */
 export interface BlobStore {
   /** The files that are also in a bucket, if the host has one. */
   readonly cold?: { report(): BlobsReport; target: BlobsReport["in"] } | undefined;
   has(digest: Digest): boolean;
-  /** Size in bytes, or `undefined` if the blob is not here. */
+  /** Size in bytes, or `undefined` if the blob is not stored. */
   size(digest: Digest): number | undefined;
   /**
    * Stores small blobs. Resolves when they are durable. Rejects with BLOB_CORRUPT if the bytes do not match the digest.
@@ -140,17 +153,17 @@ export interface BlobStore {
   putSmall(
     blobs: readonly { readonly digest: Digest; readonly bytes: Uint8Array }[],
   ): Promise<void>;
-  /** Returns the bytes of a large blob that an interrupted {@link putLarge} by the same client left behind. */
-  partialSize(digest: Digest, by?: string): Promise<number>;
+  /** Returns how many bytes of a large blob an interrupted {@link putLarge} by the same client left behind. */
+  partialSize(digest: Digest, client?: string): Promise<number>;
   /**
-   * Writes `content` to a large blob from `offset` on. Once all `size` bytes are there, it verifies them, makes them
-   * durable and stores the blob. Returns whether the blob is complete now. It needs a piece only until it asks for the
-   * next one.
+   * Writes `content` to a large blob from `offset` on. Once it has all `size` bytes, it verifies them, makes them
+   * durable and stores the blob. Returns whether the blob is complete now. The caller may reuse a piece's buffer once
+   * the next piece is requested.
    */
   putLarge(blob: PartialBlob, content: AsyncIterable<Uint8Array>): Promise<boolean>;
   /**
-   * Like {@link putLarge} for a blob of which only the `middle` is new, but does not write the rest again. It cannot be
-   * resumed. Returns `undefined`, and leaves `middle` unread, if the store prefers a whole file.
+   * Like {@link putLarge}, but stores a recipe (delta): only `middle` is new, and the rest is not written again. It
+   * cannot be resumed. Returns `undefined`, and leaves `middle` unread, if the store prefers a whole file.
    */
   putRecipe?(
     blob: Omit<PartialBlob, "offset">,
@@ -158,26 +171,26 @@ export interface BlobStore {
     middle: AsyncIterable<Uint8Array>,
   ): Promise<boolean | undefined>;
   /**
-   * Writes one part of a large blob. Parts may come in any order. Once all are there, {@link putLarge} with the size as
-   * `offset` verifies and stores the blob.
+   * Writes one part of a large blob. Parts may arrive in any order. Once all are written, {@link putLarge} with the
+   * size as `offset` verifies and stores the blob.
    */
   putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void>;
-  /** Removes what has arrived of a large blob from one client. */
+  /** Removes one client's partial file of a large blob. */
   removePartial(blob: Pick<PartialBlob, "digest" | "by">): Promise<void>;
   /**
-   * Reads as many bytes that {@link putPart} wrote as fit into `room`, unverified. `undefined` if the blob has no partial
-   * file any more.
+   * Reads bytes that {@link putPart} wrote, unverified, as many as fit into `buffer`. Returns `undefined` if the blob
+   * no longer has a partial file.
    */
   readPart(
     blob: Pick<PartialBlob, "digest" | "by">,
     start: number,
-    room: Uint8Array,
+    buffer: Uint8Array,
   ): Promise<Uint8Array | undefined>;
   /** Reads a whole blob of moderate size. Rejects with BLOB_CORRUPT if the disk changed it, or with BLOB_MISSING. */
   read(digest: Digest): Promise<Uint8Array>;
   /**
    * Reads many small blobs, in the order in which they were written, which is the fastest one. Omits those that are not
-   * here. It verifies checksums only: the clients that receive the blobs verify the hashes anyway.
+   * stored. It verifies only checksums, because the clients that receive the blobs verify the hashes anyway.
    */
   readMany(
     digests: readonly Digest[],
@@ -186,13 +199,14 @@ export interface BlobStore {
   sums(
     digest: Digest,
   ): Promise<{ readonly chunkBytes: number; readonly sums: Uint8Array } | undefined>;
-  /** Returns how a blob was made from another one by {@link putRecipe}, if that was not long ago. */
+  /** Returns how {@link putRecipe} derived a blob from another one, if it did so recently. */
   spliceOf?(digest: Digest): Splice | undefined;
   /** Reads bytes `start` to `end` (exclusive), in verified pieces. */
   stream(digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array>;
   /**
-   * Like {@link stream}, but reuses its buffers: a piece is valid only until the next but one is requested. Allocating
-   * memory for every piece would cost more than reading it, and trigger full garbage collections.
+   * Like {@link stream}, but yields borrowed buffers: a piece is valid only until the piece after the next is
+   * requested. Allocating memory for every piece would cost more than reading it, and would trigger full garbage
+   * collections of the heap.
    */
   lend(
     digest: Digest,
@@ -201,16 +215,19 @@ export interface BlobStore {
       readonly end: number;
       /** Bytes per read; 0 for the fastest size. */
       readonly stretchBytes?: number;
-      /** False: a piece is valid only until the next one is requested. This halves the memory. */
+      /** If false, a piece is valid only until the next one is requested. This halves the memory. */
       readonly isAhead?: boolean;
-      /** A buffer of whole chunks that the store may read into. It replaces `stretchBytes`, and implies `isAhead: false`. */
+      /**
+       * A buffer of whole chunks that the store may read into. It overrides `readBytes`, and implies `isDoubleBuffered:
+       * false`.
+       */
       readonly room?: Buffer;
     },
   ): AsyncGenerator<Uint8Array>;
   /** All blobs in the order of their digests, from the one after `after` on. */
   all(after?: Digest): AsyncIterable<{ readonly digest: Digest; readonly size: number }>;
   /**
-   * Removes blobs. They are gone at once. Frees the disk space of large ones; {@link compact} frees that of small ones.
+   * Removes blobs, with immediate effect. Frees the disk space of large ones; {@link compact} frees that of small ones.
    */
   remove(digests: readonly Digest[]): Promise<void>;
   /** Frees the disk space of removed small blobs and of abandoned partial ones. Returns the number of bytes. */
@@ -218,7 +235,10 @@ export interface BlobStore {
   close(): Promise<void>;
 }
 
-/** A blob is damaged or missing. The store forgets a damaged one, so that it is fetched again from a neighbour. */
+/**
+ * A blob is damaged or missing. The store drops a damaged one from its index, so that it is fetched again from a
+ * neighbour.
+ */
 export class BlobError extends Error {
   override readonly name = "BlobError";
   readonly code: "BLOB_CORRUPT" | "BLOB_MISSING";
@@ -232,29 +252,29 @@ export class BlobError extends Error {
 
 /** Remote storage for whole, immutable files, by name. */
 export interface Bucket {
-  /** Address of the bucket, for people. */
+  /** Address of the bucket, for messages. */
   readonly where: string;
-  /** Uploads a file. Resolves once all of it is in the bucket. */
+  /** Uploads a file. Resolves once the bucket has all of it. */
   put(name: string, file: { readonly path: string; readonly bytes: number }): Promise<void>;
   /** Reads bytes `start` to `end` (exclusive). `undefined` if there is no such file. */
   get(name: string, start: number, end: number): Promise<Uint8Array | undefined>;
-  /** Removes a file. Succeeds too if there is none. */
+  /** Removes a file. Also succeeds if it does not exist. */
   remove(name: string): Promise<void>;
   list(): AsyncIterable<{ readonly name: string; readonly bytes: number }>;
   /** Aborts all requests in flight, and all later ones. */
   close(): void;
 }
 
-/** A bucket was unreachable, or refused a request. This says nothing about the files in it. */
+/** A bucket was unreachable, or rejected a request. This does not imply that any file in it is missing or damaged. */
 export class BucketError extends Error {
   override readonly name = "BucketError";
   readonly code = "BUCKET_FAILED";
-  constructor(where: string, why: string, cause?: unknown) {
-    super(`${where}: ${why}`, { cause });
+  constructor(where: string, reason: string, cause?: unknown) {
+    super(`${where}: ${reason}`, { cause });
   }
 }
 
-/** Where a host's content is, and the progress of moving it. */
+/** Where a host's content is stored, and the progress of its migration between disk and bucket. */
 export interface BlobsReport {
   /** Where the content should be. */
   readonly in: "disk" | "s3";
@@ -269,7 +289,7 @@ export interface BlobsReport {
   readonly waiting: number;
   /** Whether all content is where it should be. */
   readonly isSettled: boolean;
-  /** Why nothing can be moved at the moment; `undefined` if all is well. */
+  /** Why the migration is currently failing; `undefined` if it is not. */
   readonly trouble: string | undefined;
 }
 
@@ -278,7 +298,8 @@ export const rebuildWarning =
   'warning: a writer that cannot rebuild the state from its own disk needs other writers before it signs again (see "A damaged state" in the manual)';
 
 /**
- * A disk failure that the operator must solve. The host stops signing for good. `code`: see docs/reference/errors.md.
+ * A disk failure that the operator must fix. The host stops signing permanently. For `code`, see
+ * docs/reference/errors.md.
  */
 export class StorageError extends Error {
   override readonly name = "StorageError";

@@ -1,4 +1,4 @@
-// What smalti uses of the package, which has no types of its own.
+// The parts of the package that smalti uses. It has no types of its own.
 declare module "sodium-native" {
   const sodium: {
     /** `undefined` if the bundle has no binary that this machine can load. */

@@ -7,42 +7,46 @@ const isLoaded = sodium.crypto_sign_BYTES !== undefined;
 /** The library for Ed25519 on this machine. libsodium is twice as fast (`docs/decisions/56-libsodium.md`). */
 export const signatureLibrary: "libsodium" | "openssl" = isLoaded ? "libsodium" : "openssl";
 
-/** Longer messages are left to OpenSSL. What hosts sign often is a digest, or a checkpoint. */
+/** OpenSSL handles longer messages. The messages that hosts sign frequently are digests and checkpoints. */
 const messageBytesMax = 1024;
 
-/** Arguments are copied here: the binding ends the process if it dislikes the memory behind one. */
-const own = {
+/**
+ * Arguments are copied into these buffers, because the binding aborts the process on memory that it does not support.
+ */
+const scratch = {
   key: Buffer.allocUnsafeSlow(32),
   signature: Buffer.allocUnsafeSlow(64),
   message: Buffer.allocUnsafeSlow(messageBytesMax),
 };
 
-function copyOf(message: Uint8Array): Uint8Array {
-  own.message.set(message);
-  return own.message.subarray(0, message.length);
+function copyToScratch(message: Uint8Array): Uint8Array {
+  scratch.message.set(message);
+  return scratch.message.subarray(0, message.length);
 }
 
 /**
- * Gives the verdicts of {@link Ed25519Verifier}, sooner. Only libsodium's yes counts. What it refuses, or is not asked
- * about, OpenSSL judges.
+ * A faster verifier with the same results as {@link Ed25519Verifier}. Only an acceptance by libsodium is final. OpenSSL
+ * decides on signatures that libsodium rejects or does not check.
  */
 export class SodiumVerifier implements Verifier {
-  readonly #judge = new Ed25519Verifier();
+  readonly #fallback = new Ed25519Verifier();
 
   verify(key: PublicKey, message: Uint8Array, signature: Uint8Array): boolean {
-    return isAccepted(key, message, signature) || this.#judge.verify(key, message, signature);
+    return (
+      isAcceptedBySodium(key, message, signature) || this.#fallback.verify(key, message, signature)
+    );
   }
 }
 
-function isAccepted(key: PublicKey, message: Uint8Array, signature: Uint8Array): boolean {
-  const fits = signature.length === own.signature.length && message.length <= messageBytesMax;
+function isAcceptedBySodium(key: PublicKey, message: Uint8Array, signature: Uint8Array): boolean {
+  const fits = signature.length === scratch.signature.length && message.length <= messageBytesMax;
   if (!isLoaded || !fits || !isPublicKey(key)) return false;
-  own.key.write(key, "hex");
-  own.signature.set(signature);
-  return sodium.crypto_sign_verify_detached(own.signature, copyOf(message), own.key);
+  scratch.key.write(key, "hex");
+  scratch.signature.set(signature);
+  return sodium.crypto_sign_verify_detached(scratch.signature, copyToScratch(message), scratch.key);
 }
 
-/** Returns a signer that makes the same signatures as `signer`, sooner. `seed` is that of its key. */
+/** Returns a faster signer that produces the same signatures as `signer`. `seed` is the seed of its key. */
 export function sodiumSigner({
   signer,
   seed,
@@ -52,14 +56,14 @@ export function sodiumSigner({
 }): Signer {
   if (!isLoaded) return signer;
   const secret = Buffer.allocUnsafeSlow(64);
-  sodium.crypto_sign_seed_keypair(own.key, secret, seed);
-  assert(toHex(own.key) === signer.publicKey, "the public key belongs to the seed");
+  sodium.crypto_sign_seed_keypair(scratch.key, secret, seed);
+  assert(toHex(scratch.key) === signer.publicKey, "the public key belongs to the seed");
   return {
     publicKey: signer.publicKey,
     sign: (message) => {
       if (message.length > messageBytesMax) return signer.sign(message);
-      sodium.crypto_sign_detached(own.signature, copyOf(message), secret);
-      return Buffer.from(own.signature);
+      sodium.crypto_sign_detached(scratch.signature, copyToScratch(message), secret);
+      return Buffer.from(scratch.signature);
     },
   };
 }

@@ -3,78 +3,78 @@ import type { Digest } from "../../core/base/index.ts";
 import type { StateStore } from "../ports/index.ts";
 import { decodePlace, encodePlace, type Place } from "./blob-places.ts";
 
-/** Cached places, about 10 MB. */
-const placesKept = 65_536;
+/** Most cached locations, about 10 MB. */
+const cachedLocationsMax = 65_536;
 /**
- * A full cache takes no new places, and is emptied once it has refused so many. A host reads the places of an update
- * several times in the same order. If each new one drove out an old one, it would never find one of a large update.
+ * A full cache admits no new locations, and is cleared once it has rejected this many. A host reads the locations of an
+ * update several times in the same order. If each new one evicted an old one, a large update would never get a hit.
  */
-const leftOutMax = 4 * placesKept;
+const rejectionsMax = 4 * cachedLocationsMax;
 const pageEntries = 2000;
 
-const keyOf = (digest: Digest): string => `b/${digest}`;
+const indexKey = (digest: Digest): string => `b/${digest}`;
 
-/** The place of each blob. */
+/** Maps each blob to its location on disk. */
 export class BlobIndex {
   readonly #state: StateStore;
   /**
-   * Cache of recently used places, since the state store is slower. Bound: `placesKept` (65 536), about 10 MB; once
-   * full, it is cleared after four times as many did not fit.
+   * Cache of recently used locations, since the state store is slower. Bound: `cachedLocationsMax` (65 536), about 10
+   * MB; once full, it is cleared after it has rejected four times as many.
    */
-  readonly #places = new Map<Digest, Place>();
-  #leftOut = 0;
+  readonly #cache = new Map<Digest, Place>();
+  #rejections = 0;
 
   constructor(state: StateStore) {
     this.#state = state;
   }
 
   get(digest: Digest): Place | undefined {
-    const known = this.#places.get(digest);
-    if (known !== undefined) return known;
-    const bytes = this.#state.get(keyOf(digest));
-    // An empty value marks a forgotten blob.
+    const cached = this.#cache.get(digest);
+    if (cached !== undefined) return cached;
+    const bytes = this.#state.get(indexKey(digest));
+    // An empty value is the tombstone of a damaged blob.
     if (bytes === undefined || bytes.length === 0) return undefined;
-    const place = decodePlace(bytes);
-    this.#remember(digest, place);
-    return place;
+    const location = decodePlace(bytes);
+    this.#remember(digest, location);
+    return location;
   }
 
-  /** Whether the blob has an entry. That is also true for a forgotten one. */
+  /** Whether the blob has an entry, which may be a tombstone. */
   isKnown(digest: Digest): boolean {
-    return this.#state.get(keyOf(digest)) !== undefined;
+    return this.#state.get(indexKey(digest)) !== undefined;
   }
 
-  #remember(digest: Digest, place: Place): void {
-    if (this.#places.size >= placesKept && !this.#places.has(digest)) {
-      if (++this.#leftOut < leftOutMax) return;
-      this.#leftOut = 0;
-      this.#places.clear();
+  #remember(digest: Digest, location: Place): void {
+    if (this.#cache.size >= cachedLocationsMax && !this.#cache.has(digest)) {
+      if (++this.#rejections < rejectionsMax) return;
+      this.#rejections = 0;
+      this.#cache.clear();
     }
-    this.#places.set(digest, place);
+    this.#cache.set(digest, location);
   }
 
-  /** Records places. `more` are entries to write to the state store in the same batch. */
+  /** Records locations. `extraEntries` are written to the state store in the same batch. */
   set(
-    places: Iterable<readonly [Digest, Place]>,
-    ...more: readonly (readonly [string, Uint8Array])[]
+    locations: Iterable<readonly [Digest, Place]>,
+    ...extraEntries: readonly (readonly [string, Uint8Array])[]
   ): void {
-    const entries: (readonly [string, Uint8Array])[] = [...more];
-    for (const [digest, place] of places) {
-      this.#remember(digest, place);
-      entries.push([keyOf(digest), encodePlace(place)]);
+    const entries: (readonly [string, Uint8Array])[] = [...extraEntries];
+    for (const [digest, location] of locations) {
+      this.#remember(digest, location);
+      entries.push([indexKey(digest), encodePlace(location)]);
     }
     if (entries.length > 0) this.#state.write(entries);
   }
 
-  /** Marks a damaged blob as forgotten. Its file will not be indexed again. */
+  /** Replaces the entry of a damaged blob by a tombstone, so that its file is not indexed again. */
   forget(digest: Digest): void {
-    this.#places.delete(digest);
-    this.#state.write([[keyOf(digest), new Uint8Array(0)]]);
+    this.#cache.delete(digest);
+    this.#state.write([[indexKey(digest), new Uint8Array(0)]]);
   }
 
   remove(digests: readonly Digest[]): void {
-    for (const digest of digests) this.#places.delete(digest);
-    this.#state.write(digests.map((digest) => [keyOf(digest), undefined]));
+    for (const digest of digests) this.#cache.delete(digest);
+    this.#state.write(digests.map((digest) => [indexKey(digest), undefined]));
   }
 
   /**
@@ -82,7 +82,7 @@ export class BlobIndex {
    * open.
    */
   async *entries(after?: Digest): AsyncGenerator<readonly [Digest, Place]> {
-    for (let start = after === undefined ? "b/" : `${keyOf(after)}\0`; ; ) {
+    for (let start = after === undefined ? "b/" : `${indexKey(after)}\0`; ; ) {
       const page = [...this.#state.range({ start, end: "b0", limit: pageEntries })];
       for (const [key, bytes] of page)
         if (bytes.length > 0) yield [key.slice(2) as Digest, decodePlace(bytes)];

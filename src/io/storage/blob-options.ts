@@ -4,16 +4,19 @@ import type { Bucket } from "../ports/index.ts";
 export interface BlobStoreOptions {
   /** Size of a pack file, in bytes. */
   readonly segmentBytes?: number;
-  /** False: no blob is stored as a recipe, and those that were get files of their own as the store opens. */
+  /**
+   * If false, no blob is stored as a recipe (delta), and existing recipes are expanded into whole files when the store
+   * opens.
+   */
   readonly hasRecipes?: boolean;
-  /** Remote storage for all finished files. */
+  /** Remote storage for all immutable files. */
   readonly bucket?: Bucket | undefined;
-  /** Whose files they are. It stays the same if the disk is lost. */
+  /** Identifies the host that owns the bucket's files. It stays the same if the disk is lost. */
   readonly owner?: string;
-  /** Bytes of these files that stay on the disk as a cache. Those that were used last stay. */
+  /** Size of the local cache of the bucket's files, in bytes. The most recently used files stay. */
   readonly cacheBytes?: number;
   /** Called before the index is rebuilt from the bucket. */
   readonly onRecovery?: () => void;
-  /** Called when the bucket becomes unreachable or refuses requests. Called again only after it worked. */
-  readonly onTrouble?: (why: string) => void;
+  /** Called when the bucket becomes unreachable or rejects requests. It is called again only after a success. */
+  readonly onTrouble?: (reason: string) => void;
 }

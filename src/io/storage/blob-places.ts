@@ -11,19 +11,19 @@ export function packName(segment: number): string {
 }
 
 /**
- * Whether an object of a bucket is a file of a blob store. The number of a pack has five digits at most, since every pack
- * before it takes a file on the disk.
+ * Whether an object in a bucket is a file of a blob store. A pack's number has at most five digits, since every earlier
+ * pack takes a file on the disk.
  */
 export function isColdName(name: string): boolean {
   return /^(packs\/000[0-9a-f]{5}\.log|large\/[0-9a-f]{64})$/.test(name);
 }
 
-/** The reverse of {@link packName}. */
+/** The inverse of {@link packName}. */
 export function packNumber(name: string): number {
   return Number.parseInt(name.slice("packs/".length), 16);
 }
 
-/** Place of a small blob: a record in the packs. */
+/** Location of a small blob: a record in the packs. */
 export interface PackedPlace {
   readonly kind: "packed";
   readonly position: Position;
@@ -33,12 +33,13 @@ export interface PackedPlace {
 /** Where a blob is stored. */
 export type Place = PackedPlace | { readonly kind: "large"; readonly size: number };
 
-export function encodePlace(place: Place): Uint8Array {
-  if (place.kind === "large") return concatBytes([Uint8Array.of(1), bigEndian(place.size, 6)]);
-  const { segment, offset } = place.position;
+export function encodePlace(location: Place): Uint8Array {
+  if (location.kind === "large")
+    return concatBytes([Uint8Array.of(1), bigEndian(location.size, 6)]);
+  const { segment, offset } = location.position;
   return concatBytes([
     Uint8Array.of(0),
-    bigEndian(place.size, 6),
+    bigEndian(location.size, 6),
     bigEndian(segment, 4),
     bigEndian(offset, 6),
   ]);
@@ -54,7 +55,7 @@ export function decodePlace(bytes: Uint8Array): Place {
   return { kind: "packed", position, size };
 }
 
-/** A small blob and its place. */
+/** A small blob and its location. */
 export interface PackedBlob {
   readonly digest: Digest;
   readonly position: Position;

@@ -34,29 +34,38 @@ import { type FileRecordLog, openRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
 /**
- * Error codes that prove damage on the disk, unlike those of a shortage (EMFILE, ENOMEM). Bound: constant: three codes.
+ * Error codes that prove disk damage, unlike those of resource exhaustion (EMFILE, ENOMEM). Bound: constant, three
+ * codes.
  */
 const damageCodes: ReadonlySet<string> = new Set(["STORAGE_LOG_CORRUPT", "ENOENT", "EIO"]);
 
 /**
- * Opens a blob store. Small blobs are packed into the segments of a record log. Each larger one has a file of its own,
- * and one with the checksums of its chunks, so that every piece is verified before it is handed out.
+ * Opens a blob store. Small blobs are packed into the segments of a record log. Each large blob has a file of its own
+ * or is a recipe (delta). A second file has the checksums of its chunks, so that every piece is verified when it is
+ * read.
  */
 export async function openBlobStore(
   directory: string,
   index: StateStore,
-  { segmentBytes, bucket, owner = "nobody", hasRecipes = true, ...kept }: BlobStoreOptions = {},
+  {
+    segmentBytes,
+    bucket,
+    owner = "nobody",
+    hasRecipes = true,
+    ...coldOptions
+  }: BlobStoreOptions = {},
 ): Promise<FileBlobStore> {
   const mark = index.get(packedUntil);
   if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
-  const claimed =
-    bucket && new ClaimedBucket(bucket, { directory, owner, moved: new ColdIndex(index) });
+  const claimedBucket =
+    bucket && new ClaimedBucket(bucket, { directory, owner, uploaded: new ColdIndex(index) });
   const cold =
-    claimed && new ColdFiles(directory, { cacheBytes: 0, ...kept, index, bucket: claimed });
+    claimedBucket &&
+    new ColdFiles(directory, { cacheBytes: 0, ...coldOptions, index, bucket: claimedBucket });
   await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });
   const large = await openLargeBlobs(directory, cold);
   if (mark === undefined && cold !== undefined) {
-    kept.onRecovery?.();
+    coldOptions.onRecovery?.();
     await cold.recover();
   }
   const durable =
@@ -76,8 +85,8 @@ export async function openBlobStore(
   try {
     await store.reindex(durable);
     await store.forgetPartials();
-    const unwanted = hasRecipes ? [] : await large.files.all();
-    for (const [digest, isRecipe] of unwanted) if (isRecipe) await store.writeOut(digest);
+    const toExpand = hasRecipes ? [] : await large.files.all();
+    for (const [digest, isRecipe] of toExpand) if (isRecipe) await store.writeOut(digest);
   } catch (error) {
     await store.close();
     throw error;
@@ -95,54 +104,56 @@ export class FileBlobStore implements BlobStore {
   readonly #recent = new RecentBlobs();
   readonly #hasRecipes: boolean;
   /** Segment of the last small blob. */
-  #writtenTo = 0;
+  #lastSegment = 0;
   /** The files that are also in the bucket; `undefined` without a bucket. */
   readonly cold: ColdFiles | undefined;
 
-  constructor(on: {
+  constructor(deps: {
     readonly state: StateStore;
     readonly packs: FileRecordLog;
     readonly large: LargeBlobs;
     readonly cold: ColdFiles | undefined;
     readonly hasRecipes: boolean;
   }) {
-    // A bucket takes whole files.
-    this.#hasRecipes = on.hasRecipes && on.cold === undefined;
-    this.#state = on.state;
-    this.#index = new BlobIndex(on.state);
-    this.#packs = on.packs;
-    this.#large = on.large;
-    this.cold = on.cold;
+    // A bucket stores only whole files.
+    this.#hasRecipes = deps.hasRecipes && deps.cold === undefined;
+    this.#state = deps.state;
+    this.#index = new BlobIndex(deps.state);
+    this.#packs = deps.packs;
+    this.#large = deps.large;
+    this.cold = deps.cold;
   }
 
-  /** Adds blobs to the index that were stored after it was last durable. `from`: end of the indexed packs. */
+  /** Indexes blobs that were stored after the index was last durable. `from` is the end of the indexed packs. */
   async reindex(from: Position): Promise<void> {
-    const found: [Digest, Place][] = [];
+    const unindexed: [Digest, Place][] = [];
     for await (const { position, type, bytes } of this.#packs.scan(from))
       if (type === packedType)
-        found.push([sha256(bytes), { kind: "packed", position, size: bytes.length }]);
+        unindexed.push([sha256(bytes), { kind: "packed", position, size: bytes.length }]);
     // A previous process may have ended after it renamed a file, and before the name was durable.
     await this.#large.files.syncNames();
     for (const [digest, isRecipe] of await this.#large.files.all()) {
-      const size = await this.#unindexed(digest, isRecipe);
-      if (size !== undefined) found.push([digest, { kind: "large", size }]);
+      const size = await this.#checkUnindexed(digest, isRecipe);
+      if (size !== undefined) unindexed.push([digest, { kind: "large", size }]);
     }
-    // The mark also says that the bucket was listed.
-    if (found.length > 0 || this.cold !== undefined) this.#index.set(found, markOf(this.#packs));
+    // Writing the mark also records that the bucket was listed.
+    if (unindexed.length > 0 || this.cold !== undefined)
+      this.#index.set(unindexed, markOf(this.#packs));
   }
 
-  /** Returns the size of a large blob that the index should name, but does not. Removes files that are of no use. */
-  async #unindexed(digest: Digest, isRecipe: boolean): Promise<number | undefined> {
+  /** Returns the size of a large blob that is missing from the index but belongs in it. Removes unusable files. */
+  async #checkUnindexed(digest: Digest, isRecipe: boolean): Promise<number | undefined> {
     const isKnown = this.#index.isKnown(digest);
-    // An earlier release forgets recipes, which it cannot read.
+    // An earlier release cannot read recipes, and marks them as damaged.
     if (isKnown && (!isRecipe || this.has(digest))) return undefined;
-    // It was removed, and a previous process ended before all its files were. Or it was stored again since.
-    const isDoubtful =
+    // Either the blob was removed and a previous process ended before it deleted all files, or it was stored again
+    // since.
+    const needsVerification =
       isKnown ||
       new ColdIndex(this.#state).isLeaving(largeName(digest)) ||
       (isRecipe && !(await this.#large.files.hasChecksums(digest)));
-    const isSound = !isDoubtful || (await this.#large.files.verify(digest));
-    const size = isSound ? await this.#large.files.size(digest) : undefined;
+    const isIntact = !needsVerification || (await this.#large.files.verify(digest));
+    const size = isIntact ? await this.#large.files.size(digest) : undefined;
     if (size === undefined) await this.#large.remove(digest);
     return size;
   }
@@ -158,30 +169,30 @@ export class FileBlobStore implements BlobStore {
   async putSmall(
     blobs: readonly { readonly digest: Digest; readonly bytes: Uint8Array }[],
   ): Promise<void> {
-    const places = new Map<Digest, Place>();
+    const locations = new Map<Digest, Place>();
     for (const { digest, bytes } of blobs) {
       if (sha256(bytes) !== digest)
         throw new BlobError("BLOB_CORRUPT", digest, `the bytes are not blob ${digest}`);
-      if (places.has(digest) || this.has(digest)) continue;
+      if (locations.has(digest) || this.has(digest)) continue;
       const position = this.#packs.append(packedType, bytes);
-      places.set(digest, { kind: "packed", position, size: bytes.length });
+      locations.set(digest, { kind: "packed", position, size: bytes.length });
     }
-    if (places.size === 0) return;
+    if (locations.size === 0) return;
     const mark = markOf(this.#packs);
     const { segment } = this.#packs.end;
     await this.#packs.sync();
-    this.#index.set(places, mark);
+    this.#index.set(locations, mark);
     // Nothing will be written to the previous segment any more, not even after a restart.
-    if (segment > this.#writtenTo) this.cold?.added();
-    this.#writtenTo = segment;
+    if (segment > this.#lastSegment) this.cold?.added();
+    this.#lastSegment = segment;
   }
 
-  partialSize(digest: Digest, by?: string): Promise<number> {
-    return this.#large.partialSize({ digest, by });
+  partialSize(digest: Digest, client?: string): Promise<number> {
+    return this.#large.partialSize({ digest, by: client });
   }
 
   async putLarge(blob: PartialBlob, content: AsyncIterable<Uint8Array>): Promise<boolean> {
-    return this.has(blob.digest) || this.#large.put(blob, content, this.#entryOf(blob));
+    return this.has(blob.digest) || this.#large.put(blob, content, this.#indexEntry(blob));
   }
 
   async putRecipe(
@@ -191,24 +202,24 @@ export class FileBlobStore implements BlobStore {
   ): Promise<boolean | undefined> {
     if (this.has(blob.digest)) return true;
     if (!this.#hasRecipes || this.#index.get(splice.digest)?.kind !== "large") return undefined;
-    return this.#large.putRecipe({ ...blob, splice }, middle, this.#entryOf(blob));
+    return this.#large.putRecipe({ ...blob, splice }, middle, this.#indexEntry(blob));
   }
 
-  #entryOf({ digest, size }: Pick<PartialBlob, "digest" | "size">): IndexEntry {
+  #indexEntry({ digest, size }: Pick<PartialBlob, "digest" | "size">): IndexEntry {
     return {
-      isKept: () => this.has(digest),
-      kept: () => this.#index.set([[digest, { kind: "large", size }]]),
+      isStored: () => this.has(digest),
+      markStored: () => this.#index.set([[digest, { kind: "large", size }]]),
     };
   }
 
-  /** Gives a blob that is stored as a recipe a file of its own. A damaged one is forgotten. */
+  /** Expands a blob that is stored as a recipe into a whole file. A damaged one is dropped from the index. */
   async writeOut(digest: Digest): Promise<void> {
     const size = this.size(digest);
     if (size === undefined) return;
     await this.#large
       .writeOut({ digest, size }, () => !this.has(digest))
       .catch((error: unknown) => {
-        if (!(this.#damaged(digest, error) instanceof BlobError)) throw error;
+        if (!(this.#handleReadError(digest, error) instanceof BlobError)) throw error;
       });
   }
 
@@ -223,9 +234,9 @@ export class FileBlobStore implements BlobStore {
   readPart(
     blob: Pick<PartialBlob, "digest" | "by">,
     start: number,
-    room: Uint8Array,
+    buffer: Uint8Array,
   ): Promise<Uint8Array | undefined> {
-    return this.#large.readPart(blob, start, room);
+    return this.#large.readPart(blob, start, buffer);
   }
 
   spliceOf(digest: Digest): Splice | undefined {
@@ -235,18 +246,18 @@ export class FileBlobStore implements BlobStore {
   async sums(
     digest: Digest,
   ): Promise<{ readonly chunkBytes: number; readonly sums: Uint8Array } | undefined> {
-    const place = this.#index.get(digest);
-    if (place?.kind !== "large") return undefined;
+    const location = this.#index.get(digest);
+    if (location?.kind !== "large") return undefined;
     try {
-      return await this.#large.files.sums(digest, place.size);
+      return await this.#large.files.sums(digest, location.size);
     } catch (error) {
-      throw this.#damaged(digest, error);
+      throw this.#handleReadError(digest, error);
     }
   }
 
   async read(digest: Digest): Promise<Uint8Array> {
     const size = this.size(digest);
-    if (size === undefined) throw missing(digest);
+    if (size === undefined) throw missingBlobError(digest);
     const pieces: Uint8Array[] = [];
     for await (const piece of this.stream(digest, 0, size)) pieces.push(piece);
     return pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces);
@@ -257,10 +268,10 @@ export class FileBlobStore implements BlobStore {
   ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
     const packed: PackedBlob[] = [];
     for (const digest of digests) {
-      const place = this.#index.get(digest);
-      if (place?.kind === "packed") packed.push({ digest, ...place });
-      // A publisher may have sent it as a large one. Others ask for it by its size.
-      else if (place !== undefined && place.size <= limits.packedBlobBytesMax)
+      const location = this.#index.get(digest);
+      if (location?.kind === "packed") packed.push({ digest, ...location });
+      // A publisher may have uploaded a small blob as a large one. Peers choose how to request it by its size.
+      else if (location !== undefined && location.size <= limits.packedBlobBytesMax)
         yield* this.#readOne(digest);
     }
     for (const run of runsOf(packed)) yield* this.#readRun(run);
@@ -279,7 +290,7 @@ export class FileBlobStore implements BlobStore {
     }
   }
 
-  /** Reads a single blob, wherever it is now. If it is damaged, it is forgotten and omitted. */
+  /** Reads a single blob from its current location. If it is damaged, it is dropped from the index and omitted. */
   async *#readOne(
     digest: Digest,
   ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
@@ -292,25 +303,25 @@ export class FileBlobStore implements BlobStore {
   }
 
   lend(digest: Digest, range: Parameters<BlobStore["lend"]>[1]): AsyncGenerator<Uint8Array> {
-    const { room, isAhead = true } = range;
-    if (room === undefined) return this.#stream(digest, range, roomsInTurn(isAhead ? 2 : 1));
-    const inRoom = { ...range, stretchBytes: room.length };
-    return this.#stream(digest, inRoom, (bytes) => room.subarray(0, bytes));
+    const { room: buffer, isAhead = true } = range;
+    if (buffer === undefined) return this.#stream(digest, range, roomsInTurn(isAhead ? 2 : 1));
+    const bufferedRange = { ...range, stretchBytes: buffer.length };
+    return this.#stream(digest, bufferedRange, (bytes) => buffer.subarray(0, bytes));
   }
 
   async *#stream(
     digest: Digest,
     range: Parameters<BlobStore["lend"]>[1],
-    roomFor: (bytes: number) => Buffer,
+    allocate: (bytes: number) => Buffer,
   ): AsyncGenerator<Uint8Array> {
-    const place = this.#index.get(digest);
-    if (place === undefined) throw missing(digest);
+    const location = this.#index.get(digest);
+    if (location === undefined) throw missingBlobError(digest);
     try {
-      if (place.kind === "packed")
-        yield (await this.#readPacked(digest, place)).subarray(range.start, range.end);
-      else yield* this.#large.files.stream({ digest, size: place.size }, range, roomFor);
+      if (location.kind === "packed")
+        yield (await this.#readPacked(digest, location)).subarray(range.start, range.end);
+      else yield* this.#large.files.stream({ digest, size: location.size }, range, allocate);
     } catch (error) {
-      throw this.#damaged(digest, error);
+      throw this.#handleReadError(digest, error);
     }
   }
 
@@ -326,32 +337,34 @@ export class FileBlobStore implements BlobStore {
       });
       return bytes !== undefined && sha256(bytes) === digest ? bytes : undefined;
     };
-    const bytes = (await read()) ?? ((await this.#bringPacked(position, size)) && (await read()));
+    const bytes = (await read()) ?? ((await this.#restorePacked(position, size)) && (await read()));
     if (bytes instanceof Uint8Array) {
       this.#recent.keep(digest, bytes);
       return bytes;
     }
-    const now = this.#index.get(digest);
-    if (now?.kind === "packed" && this.#isMoved(digest, position))
-      return this.#readPacked(digest, now);
+    const current = this.#index.get(digest);
+    if (current?.kind === "packed" && this.#isMoved(digest, position))
+      return this.#readPacked(digest, current);
     throw new BlobError("BLOB_CORRUPT", digest, `blob ${digest} is damaged in its pack`);
   }
 
-  /** Restores the record of a small blob from the bucket. Returns false or `undefined` if it is not there. */
-  #bringPacked({ segment, offset }: Position, size: number): Promise<boolean | undefined> {
+  /** Restores the record of a small blob from the bucket. Returns false or `undefined` if no bucket has it. */
+  #restorePacked({ segment, offset }: Position, size: number): Promise<boolean | undefined> {
     const range = { start: offset, end: offset + headBytes + size };
     return this.cold?.cache.bring(packName(segment), range) ?? Promise.resolve(undefined);
   }
 
   /** Whether {@link compact} moved the blob while it was being read. */
   #isMoved(digest: Digest, from: Position): boolean {
-    const now = this.#index.get(digest);
-    if (now?.kind !== "packed") return false;
-    return now.position.segment !== from.segment || now.position.offset !== from.offset;
+    const current = this.#index.get(digest);
+    if (current?.kind !== "packed") return false;
+    return current.position.segment !== from.segment || current.position.offset !== from.offset;
   }
 
-  /** Forgets a blob if the error proves damage, so that it is fetched again. Returns the error to throw. */
-  #damaged(digest: Digest, error: unknown): unknown {
+  /**
+   * Drops a blob from the index if the error proves damage, so that it is fetched again. Returns the error to throw.
+   */
+  #handleReadError(digest: Digest, error: unknown): unknown {
     const code = error instanceof Error && "code" in error ? error.code : undefined;
     if (!(error instanceof BlobError) && !damageCodes.has(String(code))) return error;
     this.#index.forget(digest);
@@ -369,8 +382,8 @@ export class FileBlobStore implements BlobStore {
     for (const digest of digests) this.#recent.forget(digest);
     this.#index.remove(digests);
     if (large.length === 0) return;
-    // The entry goes first. A crash in between leaves a file without an entry, which the next start indexes again. An
-    // entry without a file would count as damage.
+    // The entry is removed first. A crash in between leaves a file without an entry, which the next start indexes
+    // again. An entry without a file would count as damage.
     await this.#state.flushed();
     for (const digest of large) if (!this.has(digest)) await this.#large.remove(digest);
   }
@@ -381,8 +394,8 @@ export class FileBlobStore implements BlobStore {
 
   async compact(): Promise<number> {
     const freed = await this.forgetPartials();
-    const parts = { store: this, state: this.#state, index: this.#index, packs: this.#packs };
-    return freed + (await new PackCompaction(parts).run());
+    const deps = { store: this, state: this.#state, index: this.#index, packs: this.#packs };
+    return freed + (await new PackCompaction(deps).run());
   }
 
   async close(): Promise<void> {
@@ -391,6 +404,6 @@ export class FileBlobStore implements BlobStore {
   }
 }
 
-function missing(digest: Digest): BlobError {
+function missingBlobError(digest: Digest): BlobError {
   return new BlobError("BLOB_MISSING", digest, `blob ${digest} is not here`);
 }

@@ -5,16 +5,16 @@ import { crc32 } from "node:zlib";
 import { type Digest, limits } from "../../core/base/index.ts";
 import { BlobError } from "../ports/index.ts";
 
-const chunk = limits.blobChunkBytes;
+const chunkBytes = limits.blobChunkBytes;
 /** Bytes that are written or read at once. */
-export const stretchBytes: number = 4 * chunk;
+export const stretchBytes: number = 4 * chunkBytes;
 /** Length of a checksum, in bytes. */
 export const checksumBytes = 4;
 
 /** The content of a large blob, open for reading. */
 export interface BlobFile {
   read(
-    room: Buffer,
+    buffer: Buffer,
     offset: number,
     length: number,
     position: number,
@@ -22,26 +22,26 @@ export interface BlobFile {
   close(): Promise<void>;
 }
 
-/** Computes the digest of a blob and the checksums of its chunks while its bytes pass. */
+/** Computes the SHA-256 of a blob and the CRC-32 of each of its chunks incrementally. */
 export class Sums {
-  readonly #whole = createHash("sha256");
+  readonly #sha256 = createHash("sha256");
   /** Bound: one number per chunk of a blob that is being received. */
   readonly #chunks: number[] = [];
   #checksum = 0;
   #filled = 0;
 
   update(bytes: Uint8Array): void {
-    this.#whole.update(bytes);
-    for (let at = 0; at < bytes.length; ) {
-      const next = Math.min(bytes.length, at + chunk - this.#filled);
-      this.#checksum = crc32(bytes.subarray(at, next), this.#checksum);
-      this.#filled += next - at;
-      at = next;
-      if (this.#filled === chunk) this.#close();
+    this.#sha256.update(bytes);
+    for (let offset = 0; offset < bytes.length; ) {
+      const next = Math.min(bytes.length, offset + chunkBytes - this.#filled);
+      this.#checksum = crc32(bytes.subarray(offset, next), this.#checksum);
+      this.#filled += next - offset;
+      offset = next;
+      if (this.#filled === chunkBytes) this.#finishChunk();
     }
   }
 
-  #close(): void {
+  #finishChunk(): void {
     this.#chunks.push(this.#checksum);
     this.#checksum = 0;
     this.#filled = 0;
@@ -49,12 +49,12 @@ export class Sums {
 
   /** Returns the SHA-256 in hex. Call it once, after the last byte. */
   digest(): string {
-    return this.#whole.digest("hex");
+    return this.#sha256.digest("hex");
   }
 
-  /** Returns the content of the checksum file: the checksums of all chunks, then the checksum of these. */
+  /** Returns the content of the checksum file: the checksums of all chunks, followed by a checksum over them. */
   outboard(): Buffer {
-    if (this.#filled > 0) this.#close();
+    if (this.#filled > 0) this.#finishChunk();
     const bytes = Buffer.alloc(checksumBytes * (this.#chunks.length + 1));
     for (const [i, checksum] of this.#chunks.entries())
       bytes.writeUInt32BE(checksum, checksumBytes * i);
@@ -64,31 +64,39 @@ export class Sums {
   }
 }
 
-/** Reads the first `length` bytes of a file into new {@link Sums}. */
+/** Reads the first `length` bytes of a file into a new {@link BlobHasher}. */
 export async function sumsOfPrefix(handle: BlobFile, length: number): Promise<Sums> {
-  const sums = new Sums();
-  const room = Buffer.allocUnsafe(Math.min(stretchBytes, length));
-  for (let at = 0; at < length; at += stretchBytes) {
-    const { bytesRead } = await handle.read(room, 0, Math.min(room.length, length - at), at);
-    sums.update(room.subarray(0, bytesRead));
+  const hasher = new Sums();
+  const buffer = Buffer.allocUnsafe(Math.min(stretchBytes, length));
+  for (let offset = 0; offset < length; offset += stretchBytes) {
+    const { bytesRead } = await handle.read(
+      buffer,
+      0,
+      Math.min(buffer.length, length - offset),
+      offset,
+    );
+    hasher.update(buffer.subarray(0, bytesRead));
   }
-  return sums;
+  return hasher;
 }
 
 /** Whether `bytes` match the checksums of the chunks from number `first` on. */
 export function areRight(bytes: Buffer, checksums: Buffer, first: number): boolean {
-  for (let i = 0; i * chunk < bytes.length; i++) {
-    const checksum = crc32(bytes.subarray(i * chunk, (i + 1) * chunk));
+  for (let i = 0; i * chunkBytes < bytes.length; i++) {
+    const checksum = crc32(bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes));
     if (checksum !== checksums.readUInt32BE(checksumBytes * (first + i))) return false;
   }
   return true;
 }
 
-/** Writes the checksum file of a large blob durably, apart from its name. An earlier one may be in use meanwhile. */
-export async function writeOutboard(path: string, sums: Sums): Promise<void> {
+/**
+ * Writes the checksum file of a large blob and syncs it, but not its directory. An earlier file may be in use
+ * meanwhile.
+ */
+export async function writeOutboard(path: string, hasher: Sums): Promise<void> {
   const handle = await open(`${path}.new`, "w", 0o600);
   try {
-    await handle.writeFile(sums.outboard());
+    await handle.writeFile(hasher.outboard());
     await handle.sync();
   } finally {
     await handle.close();
@@ -101,11 +109,11 @@ export async function readOutboard(digest: Digest, path: string, size: number): 
   const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
   try {
     const content = await handle.readFile();
-    const end = checksumBytes * Math.ceil(size / chunk);
-    const isWhole =
+    const end = checksumBytes * Math.ceil(size / chunkBytes);
+    const isIntact =
       content.length === end + checksumBytes &&
       content.readUInt32BE(end) === crc32(content.subarray(0, end));
-    if (isWhole) return content;
+    if (isIntact) return content;
     throw new BlobError("BLOB_CORRUPT", digest, `${path} is damaged`);
   } finally {
     await handle.close();

@@ -5,7 +5,7 @@ import { syncDirectory } from "../files/index.ts";
 import { type Bucket, BucketError, rebuildWarning } from "../ports/index.ts";
 import { isColdName } from "./blob-places.ts";
 
-/** Name of the object that says whose files the others are, and of the file that says that it was written. */
+/** Name of the object that identifies the owner of all other objects, and of the local file that records the claim. */
 const ownerName = "owner";
 const ownerBytesMax = 256;
 
@@ -13,40 +13,44 @@ const ownerBytesMax = 256;
 export const claimPath = (directory: string): string => join(directory, ownerName);
 
 /** What a blob store knows of its files in the bucket. */
-interface Moved {
+interface UploadedFiles {
   readonly isEmpty: boolean;
   sizeOf(name: string): number | undefined;
 }
 
 /**
- * A bucket that is used only while it is the right one. Under a mistyped prefix every file would seem lost, and two hosts
- * with one prefix would overwrite each other's packs. So the first upload is an object that names the owner.
+ * A bucket that is used only while it belongs to this host. Under a mistyped prefix every file would seem lost, and two
+ * hosts with one prefix would overwrite each other's packs. So the first upload is an object that names the owner.
  */
 export class ClaimedBucket implements Bucket {
   readonly where: string;
   readonly #bucket: Bucket;
   readonly #directory: string;
   readonly #owner: string;
-  readonly #moved: Moved;
-  /** What the bucket last said: it names this owner, or nobody yet. */
-  #seen: "ours" | "free" | undefined;
-  #looking: Promise<boolean> | undefined;
+  readonly #uploaded: UploadedFiles;
+  /** Result of the last ownership check: the bucket names this owner, or none yet. */
+  #ownership: "ours" | "free" | undefined;
+  #checking: Promise<boolean> | undefined;
   #claiming: Promise<void> | undefined;
 
   constructor(
     bucket: Bucket,
-    of: { readonly directory: string; readonly owner: string; readonly moved: Moved },
+    options: {
+      readonly directory: string;
+      readonly owner: string;
+      readonly uploaded: UploadedFiles;
+    },
   ) {
     this.where = bucket.where;
     this.#bucket = bucket;
-    this.#directory = of.directory;
-    this.#owner = of.owner;
-    this.#moved = of.moved;
+    this.#directory = options.directory;
+    this.#owner = options.owner;
+    this.#uploaded = options.uploaded;
   }
 
-  /** Makes sure that the bucket names this owner. Throws BucketError. */
+  /** Ensures that the bucket names this owner. Throws BucketError. */
   async claim(): Promise<void> {
-    if (this.#seen === "ours") return;
+    if (this.#ownership === "ours") return;
     this.#claiming ??= this.#claimNow().finally(() => {
       this.#claiming = undefined;
     });
@@ -54,87 +58,93 @@ export class ClaimedBucket implements Bucket {
   }
 
   async #claimNow(): Promise<void> {
-    if (await this.#look()) return;
-    const path = await this.#draft();
+    if (await this.#checkOwner()) return;
+    const path = await this.#writeTemporaryClaim();
     await this.#bucket.put(ownerName, { path, bytes: Buffer.byteLength(this.#owner) });
-    // Another host may have done the same just now.
-    if (!(await this.#look())) throw new BucketError(this.where, `it did not keep ${ownerName}`);
+    // Another host may have claimed the bucket at the same moment.
+    if (!(await this.#checkOwner()))
+      throw new BucketError(this.where, `it did not keep ${ownerName}`);
   }
 
-  /** Gives the bucket up, once it has no content. Some keys may not remove the object, which does no harm. */
+  /**
+   * Releases the claim once the bucket has no content. Some credentials cannot delete the object, which is harmless.
+   */
   async release(): Promise<void> {
     if (!existsSync(claimPath(this.#directory))) return;
-    await this.#look();
+    await this.#checkOwner();
     await rm(claimPath(this.#directory));
     await syncDirectory(this.#directory);
-    this.#seen = undefined;
+    this.#ownership = undefined;
     await this.#bucket.remove(ownerName).catch(() => undefined);
   }
 
-  /** Whether the bucket is claimed. Throws BucketError if this is the wrong place. */
-  #look(): Promise<boolean> {
-    this.#looking ??= this.#lookNow().finally(() => {
-      this.#looking = undefined;
+  /** Whether this host has claimed the bucket. Throws BucketError if it is the wrong bucket or prefix. */
+  #checkOwner(): Promise<boolean> {
+    this.#checking ??= this.#checkOwnerNow().finally(() => {
+      this.#checking = undefined;
     });
-    return this.#looking;
+    return this.#checking;
   }
 
-  async #lookNow(): Promise<boolean> {
+  async #checkOwnerNow(): Promise<boolean> {
     const path = claimPath(this.#directory);
-    const named = await this.#bucket.get(ownerName, 0, ownerBytesMax);
-    this.#seen = undefined;
-    if (named === undefined && (await this.#lacksContent()))
+    const owner = await this.#bucket.get(ownerName, 0, ownerBytesMax);
+    this.#ownership = undefined;
+    if (owner === undefined && (await this.#lacksContent()))
       throw new BucketError(
         this.where,
         `the content that this host moved to a bucket is not here: put [blobs] s3 back as it was; if the content is lost, stop the host, and remove ${path} and data/state; ${rebuildWarning}`,
       );
-    if (named !== undefined && Buffer.from(named).toString() !== this.#owner)
+    if (owner !== undefined && Buffer.from(owner).toString() !== this.#owner)
       throw new BucketError(
         this.where,
         `the object ${ownerName} does not name this host: give each host a prefix of its own; to take over from a host that is gone, delete that object`,
       );
-    if (named !== undefined && !existsSync(path)) {
-      await rename(await this.#draft(), path);
+    if (owner !== undefined && !existsSync(path)) {
+      await rename(await this.#writeTemporaryClaim(), path);
       await syncDirectory(this.#directory);
     }
-    this.#seen = named === undefined ? "free" : "ours";
-    return named !== undefined;
+    this.#ownership = owner === undefined ? "free" : "ours";
+    return owner !== undefined;
   }
 
-  /** Whether content was moved, and none of it is here. Earlier releases named no owner, and an operator may delete it. */
+  /**
+   * Whether content was uploaded, but this bucket has none of it. A missing owner object does not prove that: earlier
+   * releases wrote none, and an operator may delete it.
+   */
   async #lacksContent(): Promise<boolean> {
-    const { isEmpty } = this.#moved;
+    const { isEmpty } = this.#uploaded;
     if (isEmpty && !existsSync(claimPath(this.#directory))) return false;
     for await (const { name, bytes } of this.#bucket.list())
-      if (isEmpty ? isColdName(name) : this.#moved.sizeOf(name) === bytes) return false;
+      if (isEmpty ? isColdName(name) : this.#uploaded.sizeOf(name) === bytes) return false;
     return true;
   }
 
-  async #draft(): Promise<string> {
+  async #writeTemporaryClaim(): Promise<string> {
     const path = `${claimPath(this.#directory)}.new`;
     await writeFile(path, this.#owner, { mode: 0o600 });
     return path;
   }
 
   async put(name: string, file: Parameters<Bucket["put"]>[1]): Promise<void> {
-    await (this.#seen === "ours" ? this.#look() : this.claim());
+    await (this.#ownership === "ours" ? this.#checkOwner() : this.claim());
     await this.#bucket.put(name, file);
   }
 
   async get(name: string, start: number, end: number): Promise<Uint8Array | undefined> {
-    if (this.#seen === undefined) await this.#look();
+    if (this.#ownership === undefined) await this.#checkOwner();
     const bytes = await this.#bucket.get(name, start, end);
-    if (bytes === undefined) await this.#look();
+    if (bytes === undefined) await this.#checkOwner();
     return bytes;
   }
 
   async remove(name: string): Promise<void> {
-    await this.#look();
+    await this.#checkOwner();
     await this.#bucket.remove(name);
   }
 
   async *list(): ReturnType<Bucket["list"]> {
-    await this.#look();
+    await this.#checkOwner();
     yield* this.#bucket.list();
   }
 

@@ -6,47 +6,44 @@ import { type Bucket, BucketError } from "../ports/index.ts";
 import type { ColdIndex } from "./cold-index.ts";
 
 /** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
-const broughtAtOnce = 1024 * 1024;
+const restoreUnitBytes = 1024 * 1024;
 /** Time for which a file stays on the disk after its last use, milliseconds. */
-const usedMs = 30_000;
+const pinnedMs = 30_000;
 /** Files whose last use is remembered. */
-const usedMax = 4096;
+const trackedFilesMax = 4096;
 
-interface CacheParts {
+interface ColdCacheDeps {
   readonly directory: string;
   readonly index: ColdIndex;
   readonly bucket: Bucket;
   readonly cacheBytes: number;
-  /** Ends long work. */
+  /** Aborts long-running work. */
   readonly signal: AbortSignal;
   /** Called when restored bytes have filled the cache. */
   readonly onFull: () => void;
 }
 
 /**
- * The bytes on the disk of files that are in a bucket. To free disk space, it replaces files by holes of the same size. A
- * reader of a hole finds wrong checksums, calls {@link ColdCache.bring}, and reads again. So nothing has to record which
- * bytes are on the disk.
+ * The local cache of files that are in a bucket. To evict a file, it replaces it by a hole (a sparse file) of the same
+ * size. Code that reads a hole finds wrong checksums, calls {@link ColdCache.restore}, and reads again. So no index of
+ * the cached bytes is needed.
  */
 export class ColdCache {
-  readonly #of: CacheParts;
-  /**
-   * File → its last use, milliseconds of the monotonic clock. Bound: `usedMax` (4096); the least recently used is
-   * dropped.
-   */
-  readonly #used = new Map<string, number>();
-  /** Ranges that are being restored. Bound: parts of files that are being read. */
-  readonly #bringing = new Map<string, Promise<boolean>>();
-  #givingRoom: Promise<void> = Promise.resolve();
+  readonly #deps: ColdCacheDeps;
+  /** Maps each file to its last use, in milliseconds of the monotonic clock. */
+  readonly #lastUsedMs = new Map<string, number>();
+  /** Ranges that are being restored. Bound: one per range that a read is waiting for. */
+  readonly #restoring = new Map<string, Promise<boolean>>();
+  #eviction: Promise<void> = Promise.resolve();
   /** Bytes on the disk of files that are also in the bucket. */
   #localBytes = 0;
-  /** The search for files to free continues after this one. */
-  #hand: string | undefined;
+  /** The hand of the clock algorithm: the search for files to evict continues after this file. */
+  #clockHand: string | undefined;
   /** The file that is being replaced by a hole. */
-  #emptying: { readonly name: string; readonly done: Promise<void> } | undefined;
+  #evicting: { readonly name: string; readonly done: Promise<void> } | undefined;
 
-  constructor(of: CacheParts) {
-    this.#of = of;
+  constructor(deps: ColdCacheDeps) {
+    this.#deps = deps;
   }
 
   get localBytes(): number {
@@ -54,16 +51,16 @@ export class ColdCache {
   }
 
   get isFull(): boolean {
-    return this.#localBytes > this.#of.cacheBytes;
+    return this.#localBytes > this.#deps.cacheBytes;
   }
 
-  /** Counts a file that is in the bucket now. */
+  /** Counts the local bytes of a file that was just uploaded. */
   count(bytes: number): void {
     this.#localBytes += bytes;
   }
 
   #path(name: string): string {
-    return join(this.#of.directory, name);
+    return join(this.#deps.directory, name);
   }
 
   /**
@@ -71,17 +68,17 @@ export class ColdCache {
    * BucketError.
    */
   async bringAll(name: string, size: number): Promise<boolean> {
-    for (let at = 0; at < size; at += broughtAtOnce) {
-      if (this.#of.signal.aborted) return false;
-      const end = Math.min(size, at + broughtAtOnce);
-      if (!(await this.bring(name, { start: at, end }))) return false;
+    for (let offset = 0; offset < size; offset += restoreUnitBytes) {
+      if (this.#deps.signal.aborted) return false;
+      const end = Math.min(size, offset + restoreUnitBytes);
+      if (!(await this.bring(name, { start: offset, end }))) return false;
     }
     return true;
   }
 
-  /** Creates a missing file as a hole, if the bucket has its content. Returns whether it does. */
+  /** Creates a missing file as a hole, if the bucket has its content. Returns whether the bucket has it. */
   async dig(name: string): Promise<boolean> {
-    const size = this.#of.index.sizeOf(name);
+    const size = this.#deps.index.sizeOf(name);
     if (size !== undefined) await extendFile(this.#path(name), size);
     return size !== undefined;
   }
@@ -94,40 +91,40 @@ export class ColdCache {
     name: string,
     { start, end }: { readonly start: number; readonly end: number },
   ): Promise<boolean> {
-    const size = this.#of.index.sizeOf(name);
+    const size = this.#deps.index.sizeOf(name);
     if (size === undefined) return false;
-    this.#use(name);
-    const from = start - (start % broughtAtOnce);
-    const to = Math.min(size, Math.ceil(end / broughtAtOnce) * broughtAtOnce);
-    const what = `${name} ${from} ${to}`;
-    const bringing = this.#bringing.get(what) ?? this.#fill(name, [from, to]);
-    this.#bringing.set(what, bringing);
-    return bringing.finally(() => this.#bringing.delete(what));
+    this.#touch(name);
+    const from = start - (start % restoreUnitBytes);
+    const to = Math.min(size, Math.ceil(end / restoreUnitBytes) * restoreUnitBytes);
+    const key = `${name} ${from} ${to}`;
+    const restoring = this.#restoring.get(key) ?? this.#fill(name, [from, to]);
+    this.#restoring.set(key, restoring);
+    return restoring.finally(() => this.#restoring.delete(key));
   }
 
   /** Reads a whole file from the bucket, and stores nothing on the disk. Throws BucketError. */
   async *read(name: string): AsyncGenerator<Uint8Array> {
-    const size = this.#of.index.sizeOf(name) ?? 0;
-    for (let at = 0; at < size; at += broughtAtOnce) {
-      const bytes = await this.#get(name, [at, Math.min(size, at + broughtAtOnce)]);
+    const size = this.#deps.index.sizeOf(name) ?? 0;
+    for (let offset = 0; offset < size; offset += restoreUnitBytes) {
+      const bytes = await this.#get(name, [offset, Math.min(size, offset + restoreUnitBytes)]);
       if (bytes === undefined) return;
       yield bytes;
     }
   }
 
   async #get(name: string, [from, to]: readonly [number, number]): Promise<Uint8Array | undefined> {
-    const bytes = await this.#of.bucket.get(name, from, to);
+    const bytes = await this.#deps.bucket.get(name, from, to);
     if (bytes === undefined || bytes.length === to - from) return bytes;
-    const why = `it returned ${bytes.length} of ${to - from} bytes of ${name}`;
-    throw new BucketError(this.#of.bucket.where, why);
+    const reason = `it returned ${bytes.length} of ${to - from} bytes of ${name}`;
+    throw new BucketError(this.#deps.bucket.where, reason);
   }
 
   async #fill(name: string, [from, to]: readonly [number, number]): Promise<boolean> {
     const bytes = await this.#get(name, [from, to]);
     if (bytes === undefined) return false;
-    // From now on, the file counts as used, so that its space is not freed before the bytes are read.
-    this.#use(name);
-    if (this.#emptying?.name === name) await this.#emptying.done;
+    // The file counts as used from now on, so that it is not evicted before the bytes are read.
+    this.#touch(name);
+    if (this.#evicting?.name === name) await this.#evicting.done;
     if (!(await this.dig(name))) return false;
     const file = await open(this.#path(name), "r+");
     try {
@@ -136,65 +133,68 @@ export class ColdCache {
       await file.close();
     }
     this.#localBytes += bytes.length;
-    if (this.isFull) this.#of.onFull();
+    if (this.isFull) this.#deps.onFull();
     return true;
   }
 
-  #use(name: string): void {
-    this.#used.delete(name);
-    this.#used.set(name, performance.now());
-    for (const oldest of this.#used.keys())
-      if (this.#used.size > usedMax) this.#used.delete(oldest);
+  #touch(name: string): void {
+    this.#lastUsedMs.delete(name);
+    this.#lastUsedMs.set(name, performance.now());
+    for (const oldest of this.#lastUsedMs.keys())
+      if (this.#lastUsedMs.size > trackedFilesMax) this.#lastUsedMs.delete(oldest);
   }
 
   /** Measures the bytes on the disk of files that are also in the bucket. */
   async measure(): Promise<void> {
     this.#localBytes = 0;
-    for (const [name, size = 0] of this.#of.index.entries()) {
-      if (this.#of.signal.aborted) return;
-      const found = await stat(this.#path(name)).catch(() => undefined);
-      // A previous process ended between the two calls of truncate in `#hollow`.
-      if (found !== undefined && found.size < size) await truncate(this.#path(name), size);
-      this.#localBytes += (found?.blocks ?? 0) * 512;
+    for (const [name, size = 0] of this.#deps.index.entries()) {
+      if (this.#deps.signal.aborted) return;
+      const stats = await stat(this.#path(name)).catch(() => undefined);
+      // A previous process ended between the two calls of truncate in `#evictFile`.
+      if (stats !== undefined && stats.size < size) await truncate(this.#path(name), size);
+      this.#localBytes += (stats?.blocks ?? 0) * 512;
     }
   }
 
-  /** Frees disk space. Calls run one after another, since two at a time would count the same bytes twice. */
+  /**
+   * Evicts files until the cache fits its limit. Calls are serialised, since concurrent ones would count the same bytes
+   * twice.
+   */
   giveRoom(): Promise<void> {
-    this.#givingRoom = this.#givingRoom.catch(() => undefined).then(() => this.#hollowUnused());
-    return this.#givingRoom;
+    this.#eviction = this.#eviction.catch(() => undefined).then(() => this.#evictUnused());
+    return this.#eviction;
   }
 
-  /** Replaces files that were not used lately by holes, until the others fit the cache. */
-  async #hollowUnused(): Promise<void> {
-    for (const [name, size] of this.#of.index.round(this.#hand)) {
-      if (!this.isFull || this.#of.signal.aborted) return;
-      this.#hand = name;
-      if (size !== undefined && !this.#isInUse(name)) await this.#hollow(name, size);
+  /** Replaces files that were not used recently by holes, until the others fit the cache. */
+  async #evictUnused(): Promise<void> {
+    for (const [name, size] of this.#deps.index.round(this.#clockHand)) {
+      if (!this.isFull || this.#deps.signal.aborted) return;
+      this.#clockHand = name;
+      if (size !== undefined && !this.#isInUse(name)) await this.#evictFile(name, size);
     }
-    // All other files are in use, or were removed meanwhile.
+    // All remaining files are in use, or were removed in the meantime.
     await this.measure();
   }
 
   #isInUse(name: string): boolean {
-    return performance.now() < (this.#used.get(name) ?? Number.NEGATIVE_INFINITY) + usedMs;
+    return performance.now() < (this.#lastUsedMs.get(name) ?? Number.NEGATIVE_INFINITY) + pinnedMs;
   }
 
-  async #hollow(name: string, size: number): Promise<void> {
-    const found = await stat(this.#path(name)).catch(() => undefined);
-    // A file with a second name is the base of a recipe that is not written out yet.
-    if (found === undefined || found.blocks === 0 || found.nlink > 1) return;
-    // Bytes may leave the disk only once the entry that says where they are is durable.
-    await this.#of.index.flushed();
-    // Meanwhile, the file may have been used, or replaced by one that is not in the bucket.
-    if (this.#of.index.sizeOf(name) !== size || this.#isInUse(name)) return;
+  async #evictFile(name: string, size: number): Promise<void> {
+    const stats = await stat(this.#path(name)).catch(() => undefined);
+    // A file with a second hard link is the base of a recipe (delta) that has not been expanded yet.
+    if (stats === undefined || stats.blocks === 0 || stats.nlink > 1) return;
+    // Bytes may be evicted only once the index entry that places them in the bucket is durable.
+    await this.#deps.index.flushed();
+    // In the meantime the file may have been used, or replaced by one that is not in the bucket.
+    if (this.#deps.index.sizeOf(name) !== size || this.#isInUse(name)) return;
     const path = this.#path(name);
     const done = truncate(path, 0).then(() => truncate(path, size));
-    this.#emptying = { name, done: done.catch(() => undefined) };
+    this.#evicting = { name, done: done.catch(() => undefined) };
     await done.finally(() => {
-      this.#emptying = undefined;
+      this.#evicting = undefined;
     });
-    this.#localBytes = Math.max(0, this.#localBytes - found.blocks * 512);
+    this.#localBytes = Math.max(0, this.#localBytes - stats.blocks * 512);
   }
 }
 

@@ -8,72 +8,79 @@ import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache, extendFile } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
 
-/** Uploads at a time. */
-const atOnce = 4;
-/** Pause between two rounds, milliseconds. It doubles up to `longest` while the bucket fails. */
-const restMs = { first: 500, longest: 60_000 };
-/** Least pause if the cache is full and all its files are in use, milliseconds. */
-const fullRestMs = 5000;
+/** Most concurrent uploads. */
+const uploadConcurrency = 4;
+/** Delay between two passes, milliseconds. While the bucket fails, exponential backoff doubles it up to `longest`. */
+const passDelayMs = { first: 500, longest: 60_000 };
+/** Minimum delay if the cache is full and all its files are in use, milliseconds. */
+const fullCacheDelayMs = 5000;
 
 /** The immutable files of a blob store. */
 export interface FinishedFiles {
   names(): AsyncIterable<string>;
   /** Reads a whole file. Returns false if it is damaged. */
   isSound(name: string): Promise<boolean>;
-  /** Whether the disk alone has all of a file, undamaged. */
+  /** Whether the local disk has a complete and intact copy of a file. */
   isHere(name: string, size: number): Promise<boolean>;
-  /** Whether every blob in a file can be read. The store forgets the others. */
+  /** Whether every blob in a file can be read. The store drops the unreadable ones from its index. */
   hasAllBlobs(name: string, size: number): Promise<boolean>;
 }
 
-/** Copies the finished files of a directory to a bucket, removes them there, and takes them back. */
+/**
+ * Cold storage: uploads the immutable files of a blob store to a bucket, deletes removed ones there, and migrates them
+ * back to the disk on request.
+ */
 export class ColdFiles {
   readonly #directory: string;
   readonly #index: ColdIndex;
   readonly #bucket: ClaimedBucket;
   readonly cache: ColdCache;
-  readonly #onTrouble: (why: string) => void;
+  readonly #onTrouble: (reason: string) => void;
   readonly #stop = new AbortController();
   /**
-   * Files that did not come back whole. They are reported until the host is stopped for the repair. Bound: at most one
-   * per file that this host has in the bucket; kept until the host stops.
+   * Files that could not be restored intact. They are reported until the host is stopped for the repair. Bound: at most
+   * one per file that this host has in the bucket.
    */
   readonly #lost = new Set<string>();
   #running: Promise<void> = Promise.resolve();
   #wake: () => void = () => undefined;
   /** Whether there may be files to move. */
-  #isMore = true;
+  #hasWork = true;
   #isBusy = true;
   /** Files that still have to be moved. */
-  #waiting = 0;
-  #trouble: string | undefined;
-  /** Why the bucket refused to remove a file. Some keys may write, but not remove. */
-  #refused: string | undefined;
-  /** The removal of files continues after this one. */
-  #removedTo: string | undefined;
+  #remaining = 0;
+  #lastError: string | undefined;
+  /** Why the bucket refused to delete a file. Some credentials may write but not delete. */
+  #deleteError: string | undefined;
+  /** Deletion continues after this file. */
+  #deleteCursor: string | undefined;
 
   constructor(
     directory: string,
-    by: {
+    options: {
       readonly index: StateStore;
       readonly bucket: ClaimedBucket;
       readonly cacheBytes: number;
-      readonly onTrouble?: (why: string) => void;
+      readonly onTrouble?: (reason: string) => void;
     },
   ) {
     this.#directory = directory;
-    this.#index = new ColdIndex(by.index);
-    this.#bucket = by.bucket;
+    this.#index = new ColdIndex(options.index);
+    this.#bucket = options.bucket;
     this.cache = new ColdCache({
-      ...{ directory, index: this.#index, bucket: by.bucket, cacheBytes: by.cacheBytes },
-      ...{ signal: this.#stop.signal, onFull: () => this.#wake() },
+      directory,
+      index: this.#index,
+      bucket: options.bucket,
+      cacheBytes: options.cacheBytes,
+      signal: this.#stop.signal,
+      onFull: () => this.#wake(),
     });
-    this.#onTrouble = by.onTrouble ?? (() => undefined);
+    this.#onTrouble = options.onTrouble ?? (() => undefined);
   }
 
   /**
-   * Restores what the index knew about the bucket, after the index was lost. Brings back all packs, from which the
-   * index of small blobs is rebuilt. Large files that the disk lost too become holes. Throws BucketError.
+   * Restores what the index knew about the bucket, after the index was lost. Downloads all packs, from which the index
+   * of small blobs is rebuilt. Large files that the disk lost too become holes. Throws BucketError.
    */
   async recover(): Promise<void> {
     let packs = 0;
@@ -81,17 +88,17 @@ export class ColdFiles {
       if (!isColdName(name)) continue;
       const isPack = name.startsWith("packs/");
       if (isPack) packs = Math.max(packs, 1 + packNumber(name));
-      // A longer file was written to after it was copied.
+      // A longer local file was appended to after it was uploaded.
       if ((await extendFile(this.#path(name), bytes)) > bytes) continue;
       this.#index.set(name, bytes);
       if (isPack && !(await this.cache.bringAll(name, bytes)))
         throw new BucketError(this.#bucket.where, `${name} could not be restored completely`);
     }
-    // Packs without a blob in use were removed from the bucket, but their numbers stay in use.
+    // Packs without a live blob were deleted from the bucket, but their numbers stay in use.
     for (let i = 0; i < packs; i++) await extendFile(this.#path(packName(i)), 0);
     await syncDirectory(this.#path("packs"));
     if (packs === 0) return;
-    // The next blob may be written to the last pack, which will then be copied again.
+    // The next blob may be written to the last pack, which will then be uploaded again.
     const last = packName(packs - 1);
     await syncFile(this.#path(last));
     this.#index.set(last, undefined);
@@ -125,20 +132,24 @@ export class ColdFiles {
       bytes += size ?? 0;
     }
     const { target, where } = { target: this.target, where: this.#bucket.where };
-    const isSettled = !this.#isMore && !this.#isBusy;
-    const moving = { waiting: this.#waiting, isSettled, trouble: this.#trouble ?? this.#refused };
-    return { in: target, where, files, bytes, hereBytes: this.cache.localBytes, ...moving };
+    const isSettled = !this.#hasWork && !this.#isBusy;
+    const progress = {
+      waiting: this.#remaining,
+      isSettled,
+      trouble: this.#lastError ?? this.#deleteError,
+    };
+    return { in: target, where, files, bytes, hereBytes: this.cache.localBytes, ...progress };
   }
 
   #path(name: string): string {
     return join(this.#directory, name);
   }
 
-  // ── calls of the blob store ──
+  // ── notifications from the blob store ──
 
-  /** Reports that a file was finished, or that there is something else to do. */
+  /** Reports that a file became immutable, or that there is other work to do. */
   added(): void {
-    this.#isMore = true;
+    this.#hasWork = true;
     this.#wake();
   }
 
@@ -150,8 +161,8 @@ export class ColdFiles {
   }
 
   /**
-   * Reports that a file could not be read. Its object may be the damaged copy, so the next upload replaces it. It may also
-   * be the last sound one, so it is not deleted.
+   * Reports that a file could not be read. Its object may be the damaged copy, so the next upload replaces it. It may
+   * also be the last intact copy, so it is not deleted.
    */
   distrust(name: string): void {
     if (this.#index.sizeOf(name) !== undefined) this.#index.set(name, undefined);
@@ -161,50 +172,50 @@ export class ColdFiles {
 
   async #run(files: FinishedFiles): Promise<void> {
     await this.cache.measure();
-    for (let waitMs: number = restMs.first; !this.#stop.signal.aborted; ) {
+    for (let waitMs: number = passDelayMs.first; !this.#stop.signal.aborted; ) {
       this.#isBusy = true;
       try {
-        if (this.target === "disk") await this.#moveBack(files);
-        else await this.#moveOut(files);
-        [this.#isBusy, this.#trouble, waitMs] = [false, undefined, restMs.first];
+        if (this.target === "disk") await this.#migrateToDisk(files);
+        else await this.#offload(files);
+        [this.#isBusy, this.#lastError, waitMs] = [false, undefined, passDelayMs.first];
       } catch (error) {
-        const why = error instanceof Error ? error.message : String(error);
-        if (this.#trouble === undefined) this.#onTrouble(why);
-        this.#trouble = why;
-        waitMs = Math.min(2 * waitMs, restMs.longest);
+        const reason = error instanceof Error ? error.message : String(error);
+        if (this.#lastError === undefined) this.#onTrouble(reason);
+        this.#lastError = reason;
+        waitMs = Math.min(2 * waitMs, passDelayMs.longest);
       }
-      await this.#rest(waitMs * (0.5 + Math.random()), this.#trouble === undefined);
+      await this.#waitForNextPass(waitMs * (0.5 + Math.random()), this.#lastError === undefined);
     }
   }
 
-  /** Pauses. If all is well, it waits until there is something to do. */
-  async #rest(ms: number, isIdle: boolean): Promise<void> {
+  /** Waits before the next pass. If the last pass succeeded and no work is left, it waits until there is some. */
+  async #waitForNextPass(ms: number, isIdle: boolean): Promise<void> {
     if (this.#stop.signal.aborted) return;
     const woken = new Promise<void>((resolve) => {
       this.#wake = resolve;
     });
-    if (isIdle && !this.#isMore && !this.cache.isFull) {
-      const again = this.#refused && setTimeout(this.#wake, restMs.longest).unref();
-      return woken.finally(() => clearTimeout(again));
+    if (isIdle && !this.#hasWork && !this.cache.isFull) {
+      const retryTimer = this.#deleteError && setTimeout(this.#wake, passDelayMs.longest).unref();
+      return woken.finally(() => clearTimeout(retryTimer));
     }
-    const pause = sleep(this.#isMore ? ms : Math.max(ms, fullRestMs), undefined, {
+    const pause = sleep(this.#hasWork ? ms : Math.max(ms, fullCacheDelayMs), undefined, {
       ref: false,
       signal: this.#stop.signal,
     });
     await pause.catch(() => undefined);
   }
 
-  async #moveOut(files: FinishedFiles): Promise<void> {
-    // First of all: a bucket at its quota takes nothing new before.
-    await this.#removeAll();
-    // Earlier releases did not claim it. And no bytes leave the disk while this may be the wrong bucket.
+  async #offload(files: FinishedFiles): Promise<void> {
+    // Deletions come first, because a bucket at its quota accepts no uploads.
+    await this.#deleteRemoved();
+    // Earlier releases did not claim the bucket. No file may be evicted while this could be the wrong bucket.
     if (!this.#index.isEmpty) await this.#bucket.claim();
-    if (this.#isMore) {
-      this.#isMore = false;
+    if (this.#hasWork) {
+      this.#hasWork = false;
       try {
-        await this.#copyAll(files);
+        await this.#uploadAll(files);
       } catch (error) {
-        this.#isMore = true;
+        this.#hasWork = true;
         throw error;
       }
     }
@@ -212,97 +223,97 @@ export class ColdFiles {
   }
 
   /**
-   * Deletes removed files from the bucket, until it refuses one. A refusal keeps nothing else waiting: the next round
-   * continues after that file.
+   * Deletes removed files from the bucket, until it refuses one. A refusal does not block the other files: the next
+   * pass continues after the refused one.
    */
-  async #removeAll(): Promise<void> {
-    const before = this.#refused;
-    this.#refused = undefined;
+  async #deleteRemoved(): Promise<void> {
+    const previousError = this.#deleteError;
+    this.#deleteError = undefined;
     try {
-      for (const [name, size] of this.#index.round(this.#removedTo)) {
+      for (const [name, size] of this.#index.round(this.#deleteCursor)) {
         if (this.#stop.signal.aborted) return;
         if (size !== undefined) continue;
-        this.#removedTo = name;
-        await this.#remove(name);
+        this.#deleteCursor = name;
+        await this.#deleteObject(name);
       }
     } catch (error) {
-      const why = error instanceof Error ? error.message : String(error);
-      this.#refused = `removed files are still in the bucket: ${why}`;
-      if (before === undefined) this.#onTrouble(this.#refused);
+      const reason = error instanceof Error ? error.message : String(error);
+      this.#deleteError = `removed files are still in the bucket: ${reason}`;
+      if (previousError === undefined) this.#onTrouble(this.#deleteError);
     }
   }
 
-  async #copyAll(files: FinishedFiles): Promise<void> {
-    this.#waiting = 0;
+  async #uploadAll(files: FinishedFiles): Promise<void> {
+    this.#remaining = 0;
     for await (const name of files.names())
-      if (this.#index.sizeOf(name) === undefined) this.#waiting++;
+      if (this.#index.sizeOf(name) === undefined) this.#remaining++;
     const names = files.names()[Symbol.asyncIterator]();
     let failure: unknown;
-    const failed = (error: unknown): void => {
+    const recordFailure = (error: unknown): void => {
       failure ??= error;
     };
-    const next = async (): Promise<void> => {
-      for (let one = await names.next(); !one.done; one = await names.next()) {
+    const worker = async (): Promise<void> => {
+      for (let entry = await names.next(); !entry.done; entry = await names.next()) {
         if (this.#stop.signal.aborted) return;
-        if (this.#index.sizeOf(one.value) !== undefined) continue;
-        // A recipe may find no room until other files have made some.
-        const isSound = await files.isSound(one.value).catch(failed);
-        if (isSound === true) await this.#copy(one.value);
-        this.#waiting = Math.max(0, this.#waiting - 1);
+        if (this.#index.sizeOf(entry.value) !== undefined) continue;
+        // Expanding a recipe (delta) may fail for lack of disk space until other files have been evicted.
+        const isIntact = await files.isSound(entry.value).catch(recordFailure);
+        if (isIntact === true) await this.#upload(entry.value);
+        this.#remaining = Math.max(0, this.#remaining - 1);
         await this.cache.giveRoom();
       }
     };
-    const all = await Promise.allSettled(Array.from({ length: atOnce }, next));
-    for (const one of all) if (one.status === "rejected") throw one.reason;
+    const results = await Promise.allSettled(Array.from({ length: uploadConcurrency }, worker));
+    for (const result of results) if (result.status === "rejected") throw result.reason;
     if (failure !== undefined) throw failure;
   }
 
-  async #copy(name: string): Promise<void> {
-    const found = await stat(this.#path(name)).catch(() => undefined);
-    if (found === undefined) return;
-    await this.#bucket.put(name, { path: this.#path(name), bytes: found.size });
-    this.#index.set(name, found.size);
-    this.cache.count(found.size);
+  async #upload(name: string): Promise<void> {
+    const stats = await stat(this.#path(name)).catch(() => undefined);
+    if (stats === undefined) return;
+    await this.#bucket.put(name, { path: this.#path(name), bytes: stats.size });
+    this.#index.set(name, stats.size);
+    this.cache.count(stats.size);
     // The file may have been removed during the upload.
-    const isThere = (await stat(this.#path(name)).catch(() => undefined))?.size === found.size;
-    if (!isThere) this.forget(name);
+    const stillExists = (await stat(this.#path(name)).catch(() => undefined))?.size === stats.size;
+    if (!stillExists) this.forget(name);
   }
 
-  async #remove(name: string): Promise<void> {
+  async #deleteObject(name: string): Promise<void> {
     // After a crash, the index must not say that the bucket has the file.
     await this.#index.flushed();
     await this.#bucket.remove(name);
     if (this.#index.sizeOf(name) === undefined) this.#index.set(name, undefined);
   }
 
-  async #moveBack(files: FinishedFiles): Promise<void> {
+  async #migrateToDisk(files: FinishedFiles): Promise<void> {
     const names = [...this.#index.entries()].filter(([, size]) => size !== undefined);
-    this.#waiting = names.length;
+    this.#remaining = names.length;
     for (const [name, size = 0] of names) {
       if (this.target !== "disk" || this.#stop.signal.aborted) return;
-      await this.#takeBack(files, name, size);
-      this.#waiting--;
+      await this.#restoreToDisk(files, name, size);
+      this.#remaining--;
     }
-    this.#isMore = false;
-    await this.#removeAll();
-    const [first, ...more] = this.#lost;
+    this.#hasWork = false;
+    await this.#deleteRemoved();
+    const [first, ...rest] = this.#lost;
     if (first === undefined) {
       await this.cache.measure();
       return this.#bucket.release();
     }
-    const others = more.length === 0 ? "" : `, and so are ${more.length} more`;
-    const why = `${first} is missing or damaged there${others}; stop the host, and fetch it from others: smalti fsck --repair`;
-    throw new BucketError(this.#bucket.where, why);
+    const others = rest.length === 0 ? "" : `, and so are ${rest.length} more`;
+    const reason = `${first} is missing or damaged there${others}; stop the host, and fetch it from others: smalti fsck --repair`;
+    throw new BucketError(this.#bucket.where, reason);
   }
 
-  /** A file leaves the bucket only once it is sound on the disk. If it is so already, the object cannot be better. */
-  async #takeBack(files: FinishedFiles, name: string, size: number): Promise<void> {
+  /** A file is deleted from the bucket only once it is intact on the disk. An intact local file is not downloaded. */
+  async #restoreToDisk(files: FinishedFiles, name: string, size: number): Promise<void> {
     if (!(await files.isHere(name, size))) {
       await this.cache.bringAll(name, size);
       if (this.#stop.signal.aborted) return;
-      const isWhole = await files.hasAllBlobs(name, size);
+      const isComplete = await files.hasAllBlobs(name, size);
       if (this.#index.isLeaving(name)) return;
-      if (!isWhole) {
+      if (!isComplete) {
         this.#lost.add(name);
         return this.distrust(name);
       }

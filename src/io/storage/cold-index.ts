@@ -3,13 +3,13 @@ import { bigEndian, readBigEndian } from "../../core/base/index.ts";
 import { type BlobsReport, rebuildWarning, type StateStore, StorageError } from "../ports/index.ts";
 import { claimPath } from "./claimed-bucket.ts";
 
-/** Key space of the files in the bucket. Each value is a size; an empty value marks a file to remove there. */
+/** Key space of the files in the bucket. Each value is a size; an empty value marks a file to delete there. */
 const space = { start: "f/", end: "f0" };
 /** Key that is set while the content should be on the disk alone. */
 const targetKey = "meta/blobs-in";
 const pageEntries = 1000;
 
-/** An entry: a file, and its size in bytes. Files to remove have no size. */
+/** A file's name and its size in bytes. Files that await deletion have no size. */
 export type ColdEntry = readonly [name: string, size: number | undefined];
 
 /** Records which files are in the bucket, and where the content should be. */
@@ -29,7 +29,9 @@ export class ColdIndex {
     this.#state.write([[targetKey, target === "s3" ? undefined : new Uint8Array(1)]]);
   }
 
-  /** Whether the bucket has no content. Files to remove do not count: some keys may not remove any. */
+  /**
+   * Whether the bucket has no content. Files that await deletion do not count, because some credentials cannot delete.
+   */
   get isEmpty(): boolean {
     for (const [, size] of this.entries()) if (size !== undefined) return false;
     return true;
@@ -47,9 +49,9 @@ export class ColdIndex {
   }
 
   /** Records that a file is in the bucket, is to be removed there, or is not there. */
-  set(name: string, what: number | "remove" | undefined): void {
-    const size = typeof what === "number" ? bigEndian(what, 6) : new Uint8Array(0);
-    this.#state.write([[`${space.start}${name}`, what === undefined ? undefined : size]]);
+  set(name: string, status: number | "remove" | undefined): void {
+    const size = typeof status === "number" ? bigEndian(status, 6) : new Uint8Array(0);
+    this.#state.write([[`${space.start}${name}`, status === undefined ? undefined : size]]);
   }
 
   /** The entries in the order of their names, from the one after `after` on. */
@@ -65,7 +67,7 @@ export class ColdIndex {
     }
   }
 
-  /** All entries, beginning after `after`. Some may come twice. */
+  /** Yields all entries, beginning after `after` and wrapping around. Some may appear twice. */
   *round(after: string | undefined): Generator<ColdEntry> {
     yield* this.entries(after);
     if (after !== undefined) yield* this.entries();
@@ -81,8 +83,8 @@ export function refuseWithoutBucket(
   directory: string,
   { index, isLost }: { readonly index: StateStore; readonly isLost: boolean },
 ): void {
-  const isElsewhere = isLost && existsSync(claimPath(directory));
-  if (isElsewhere || !new ColdIndex(index).isEmpty)
+  const hasClaim = isLost && existsSync(claimPath(directory));
+  if (hasClaim || !new ColdIndex(index).isEmpty)
     throw new StorageError(
       "STORAGE_ELSEWHERE",
       `some content of this host is in a bucket, but its configuration names none: put [blobs] s3 back; to leave the bucket, first run: smalti blobs migrate disk; if the bucket is lost, remove ${claimPath(directory)} and data/state; ${rebuildWarning}`,

@@ -14,40 +14,46 @@ import {
   splicedExtents,
 } from "./recipe.ts";
 
-interface Wish {
+interface DraftOptions {
   readonly digest: Digest;
   readonly size: number;
   readonly splice: Splice;
-  /** The blob that the splice names: its path and its open file. */
+  /** The earlier blob that the splice refers to: its path and its open file. */
   readonly before: { readonly path: string; readonly file: BlobFile };
-  /** Where the draft is written, without an ending. */
+  /** Path of the draft, without an extension. */
   readonly path: string;
 }
 
-/** A recipe that is being written, and is no blob yet. */
+/** A recipe (delta) that is being written, and is not a stored blob yet. */
 export class DraftRecipe {
-  readonly #wish: Wish;
-  readonly #old: readonly Extent[];
+  readonly #options: DraftOptions;
+  readonly #previousExtents: readonly Extent[];
   readonly #extents: readonly Extent[];
 
-  private constructor(wish: Wish, old: readonly Extent[], extents: readonly Extent[]) {
-    this.#wish = wish;
-    this.#old = old;
+  private constructor(
+    options: DraftOptions,
+    previousExtents: readonly Extent[],
+    extents: readonly Extent[],
+  ) {
+    this.#options = options;
+    this.#previousExtents = previousExtents;
     this.#extents = extents;
   }
 
-  /** Returns `undefined` if the blob is better off in a file of its own, or the disk has no hard links. */
-  static async begin(wish: Wish): Promise<DraftRecipe | undefined> {
-    const { size, splice, before, path } = wish;
-    const known = before.file instanceof RecipeFile ? before.file.extents : undefined;
-    const base = known === undefined ? before.path : recipeFiles(before.path).base;
+  /**
+   * Starts a draft. Returns `undefined` if a whole file suits the blob better, or the file system has no hard links.
+   */
+  static async begin(options: DraftOptions): Promise<DraftRecipe | undefined> {
+    const { size, splice, before, path } = options;
+    const recipeExtents = before.file instanceof RecipeFile ? before.file.extents : undefined;
+    const base = recipeExtents === undefined ? before.path : recipeFiles(before.path).base;
     try {
       const baseBytes = (await stat(base)).size;
-      const old = known ?? [{ length: baseBytes, baseAt: 0 }];
-      const extents = splicedExtents(old, splice, { size, baseBytes });
+      const previousExtents = recipeExtents ?? [{ length: baseBytes, baseAt: 0 }];
+      const extents = splicedExtents(previousExtents, splice, { size, baseBytes });
       if (extents === undefined) return undefined;
       await link(base, recipeFiles(path).base);
-      return new DraftRecipe(wish, old, extents);
+      return new DraftRecipe(options, previousExtents, extents);
     } catch (error) {
       if (error instanceof Error && "syscall" in error) return undefined;
       throw error;
@@ -55,28 +61,32 @@ export class DraftRecipe {
   }
 
   /**
-   * Writes the recipe. Returns the sums of the blob as it reads back, whatever became of the base meanwhile;
-   * `undefined` if `middle` ends early. Throws BLOB_CORRUPT if it is too long.
+   * Writes the recipe. Returns the hashes of the blob as it reads back, which detects any change to the base in the
+   * meantime; `undefined` if `middle` ends early. Throws BLOB_CORRUPT if `middle` is too long.
    */
   async write(middle: AsyncIterable<Uint8Array>): Promise<Sums | undefined> {
-    const { digest, size, splice, path } = this.#wish;
+    const { digest, size, splice, path } = this.#options;
     const handle = await open(recipeFiles(path).recipe, "wx", 0o600);
-    let at = 0;
-    const add = async (piece: Uint8Array): Promise<void> => {
-      await writeWhole(handle, [piece], at);
-      at += piece.length;
+    let offset = 0;
+    const append = async (piece: Uint8Array): Promise<void> => {
+      await writeWhole(handle, [piece], offset);
+      offset += piece.length;
     };
     try {
-      await add(encodeExtents(this.#extents));
-      for await (const piece of this.#ownBefore(0, splice.prefix)) await add(piece);
-      const end = at + size - splice.prefix - splice.suffix;
+      await append(encodeExtents(this.#extents));
+      for await (const piece of this.#previousLiteralBytes(0, splice.prefix)) await append(piece);
+      const end = offset + size - splice.prefix - splice.suffix;
       for await (const piece of middle) {
-        if (at + piece.length <= end) await add(piece);
+        if (offset + piece.length <= end) await append(piece);
         else throw new BlobError("BLOB_CORRUPT", digest, `the source sent too much of ${digest}`);
       }
-      if (at < end) return undefined;
-      const old = lengthOf(this.#old);
-      for await (const piece of this.#ownBefore(old - splice.suffix, old)) await add(piece);
+      if (offset < end) return undefined;
+      const previousSize = lengthOf(this.#previousExtents);
+      for await (const piece of this.#previousLiteralBytes(
+        previousSize - splice.suffix,
+        previousSize,
+      ))
+        await append(piece);
       await handle.sync();
     } finally {
       await handle.close();
@@ -85,19 +95,22 @@ export class DraftRecipe {
     return sumsOfPrefix(file, size).finally(() => file.close());
   }
 
-  /** The bytes of the earlier blob between `start` and `end` that are not in its base. */
-  async *#ownBefore(start: number, end: number): AsyncGenerator<Uint8Array> {
-    for (const { at, length, baseAt } of sliceOf(this.#old, start, end))
+  /** Yields the bytes of the earlier blob between `start` and `end` that are not in its base. */
+  async *#previousLiteralBytes(start: number, end: number): AsyncGenerator<Uint8Array> {
+    for (const { at, length, baseAt } of sliceOf(this.#previousExtents, start, end))
       for (let done = 0; baseAt === undefined && done < length; done += stretchBytes) {
-        const room = Buffer.alloc(Math.min(stretchBytes, length - done));
-        await this.#wish.before.file.read(room, 0, room.length, at + done);
-        yield room;
+        const buffer = Buffer.alloc(Math.min(stretchBytes, length - done));
+        await this.#options.before.file.read(buffer, 0, buffer.length, at + done);
+        yield buffer;
       }
   }
 
-  /** Makes it the blob at `path`. The base is durable first, so that no recipe is ever without one. */
+  /**
+   * Moves the draft to the blob's `path`. The link to the base is made durable first, so that a recipe always has a
+   * base.
+   */
   async moveTo(path: string): Promise<void> {
-    const [from, to] = [recipeFiles(this.#wish.path), recipeFiles(path)];
+    const [from, to] = [recipeFiles(this.#options.path), recipeFiles(path)];
     await rm(to.recipe, { force: true });
     await rename(from.base, to.base);
     await syncDirectory(dirname(path));
@@ -106,11 +119,11 @@ export class DraftRecipe {
 
   /** Removes what is left of the draft. */
   discard(): Promise<void> {
-    return removeRecipe(this.#wish.path);
+    return removeRecipe(this.#options.path);
   }
 }
 
-/** Removes the files of a recipe, if there is one. Its base stays as long as it has another name. */
+/** Removes the files of a recipe, if there is one. Its base stays as long as it has another hard link. */
 export async function removeRecipe(path: string): Promise<void> {
   const { recipe, base } = recipeFiles(path);
   for (const file of [recipe, base]) await rm(file, { force: true });

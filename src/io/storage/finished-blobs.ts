@@ -7,10 +7,10 @@ import { type LargeFiles, largeName, unlessLoss } from "./large-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
-/** Key of the end of the packs, as of the last indexed small blob. */
+/** State-store key of the mark: the end of the packs as of the last indexed small blob. */
 export const packedUntil = "packed";
 
-/** Returns the entry {@link packedUntil} for the present end of the packs. */
+/** Returns the {@link packedUntil} entry for the current end of the packs. */
 export function markOf({ end }: FileRecordLog): [string, Uint8Array] {
   return [packedUntil, Buffer.concat([bigEndian(end.segment, 4), bigEndian(end.offset, 6)])];
 }
@@ -25,21 +25,22 @@ export class FinishedBlobs implements FinishedFiles {
   readonly #state: StateStore;
   readonly #index: BlobIndex;
 
-  constructor(of: {
+  constructor(deps: {
     readonly store: Store;
     readonly packs: FileRecordLog;
     readonly large: LargeFiles;
     readonly index: StateStore;
   }) {
-    this.#store = of.store;
-    this.#packs = of.packs;
-    this.#large = of.large;
-    this.#state = of.index;
-    this.#index = new BlobIndex(of.index);
+    this.#store = deps.store;
+    this.#packs = deps.packs;
+    this.#large = deps.large;
+    this.#state = deps.index;
+    this.#index = new BlobIndex(deps.index);
   }
 
   /**
-   * Names of the finished files. A pack is finished once a later one has a blob: until then, a restart continues in it.
+   * Yields the names of the immutable files. A pack is immutable once a later one has a blob; until then, a restart
+   * appends to it.
    */
   async *names(): AsyncGenerator<string> {
     const mark = this.#state.get(packedUntil);
@@ -51,7 +52,7 @@ export class FinishedBlobs implements FinishedFiles {
   }
 
   async isHere(name: string, size: number): Promise<boolean> {
-    const digest = digestIn(name);
+    const digest = digestInName(name);
     if (digest !== undefined) return this.#large.verify(digest);
     const [segment, reader] = [packNumber(name), this.#packs.reader()];
     for (let offset = 0; offset < size; ) {
@@ -65,18 +66,21 @@ export class FinishedBlobs implements FinishedFiles {
   }
 
   async hasAllBlobs(name: string, size: number): Promise<boolean> {
-    if (digestIn(name) !== undefined) return this.isSound(name);
+    if (digestInName(name) !== undefined) return this.isSound(name);
     if (await this.isHere(name, size)) return true;
-    let isWhole = true;
-    for await (const [digest, place] of this.#index.entries())
-      if (place.kind === "packed" && place.position.segment === packNumber(name))
-        isWhole = (await this.#isReadable(digest)) && isWhole;
-    return isWhole;
+    let areAllReadable = true;
+    for await (const [digest, location] of this.#index.entries())
+      if (location.kind === "packed" && location.position.segment === packNumber(name))
+        areAllReadable = (await this.#isReadable(digest)) && areAllReadable;
+    return areAllReadable;
   }
 
-  /** Verifies a large blob, and writes it out if it is a recipe. Packs need no check, since each record has a checksum. */
+  /**
+   * Verifies a large blob, and expands it if it is a recipe (delta). Packs need no check, since each record has a
+   * checksum.
+   */
   async isSound(name: string): Promise<boolean> {
-    const digest = digestIn(name);
+    const digest = digestInName(name);
     if (digest === undefined) return true;
     await this.#store.writeOut(digest);
     return this.#isReadable(digest);
@@ -95,7 +99,7 @@ export class FinishedBlobs implements FinishedFiles {
 }
 
 /** Returns the large blob that a file holds; `undefined` for a pack. */
-function digestIn(name: string): Digest | undefined {
+function digestInName(name: string): Digest | undefined {
   const digest = name.slice(largeName("" as Digest).length);
   return isDigest(digest) ? digest : undefined;
 }

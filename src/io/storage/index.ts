@@ -1,3 +1,14 @@
+/**
+ * The storage engines behind `io/ports`. Read `record-log.ts` first.
+ *
+ * - Record log (`record-log.ts`): append-only segments with checksums. It backs the write-ahead log and the blob packs.
+ * - State store (`state-store.ts`): LMDB with checksums. `state-thread.ts` commits large batches in a worker thread.
+ * - Blob store (`blob-store.ts`): small blobs are packed (`pack-compaction.ts`). Large ones (`large-blobs.ts`) are
+ *   whole files, or recipes: deltas against an earlier version (`recipe.ts`). `blob-index.ts` locates both kinds.
+ * - Cold storage (`cold-files.ts`): offloads immutable files to an S3 bucket (`s3-bucket.ts`, `claimed-bucket.ts`), and
+ *   keeps a local cache of them (`cold-cache.ts`).
+ */
+
 export type { BlobStoreOptions } from "./blob-options.ts";
 export { type FileBlobStore, openBlobStore } from "./blob-store.ts";
 export { openRecordLog } from "./record-log.ts";

@@ -12,30 +12,30 @@ import { LargeFiles, largeName, unlessLoss } from "./large-files.ts";
 import { apart, writeAll, writeErrorOf } from "./receiving.ts";
 import { Uploads } from "./uploads.ts";
 
-/** Room on the disk that writing out a recipe leaves to the log and the state, bytes. */
+/** Disk space in bytes that expanding a recipe (delta) must leave free for the write-ahead log and the state. */
 const spareBytes = 256 * 1024 * 1024;
 /** Time after which an untouched partial file is abandoned, milliseconds. */
-const partialKeptMs = 7 * 86_400_000;
-/** Number of new recipes whose splices are remembered. Other hosts ask for them within seconds. */
+const partialExpiryMs = 7 * 86_400_000;
+/** Number of new recipes whose splices are remembered. Other hosts request them within seconds. */
 const splicesMax = 1024;
 
 /** Access to the index entry of one blob. */
 export interface IndexEntry {
-  readonly isKept: () => boolean;
+  readonly isStored: () => boolean;
   /** Records that the blob is stored. */
-  readonly kept: () => void;
+  readonly markStored: () => void;
 }
 
-interface Received {
+interface ReceivedBlob {
   readonly sums: Sums;
   readonly index: IndexEntry;
   /** Gives the content its final name. */
-  readonly keep: () => Promise<void>;
-  /** Removes it instead. */
+  readonly commit: () => Promise<void>;
+  /** Removes the content instead. */
   readonly discard: () => Promise<void>;
 }
 
-type Owned = Pick<PartialBlob, "digest"> & { readonly by?: string | undefined };
+type ClientBlob = Pick<PartialBlob, "digest"> & { readonly by?: string | undefined };
 
 /** Opens the large blobs of a directory, and creates its subdirectories. */
 export async function openLargeBlobs(directory: string, cold?: ColdFiles): Promise<LargeBlobs> {
@@ -43,12 +43,12 @@ export async function openLargeBlobs(directory: string, cold?: ColdFiles): Promi
   for (const name of ["large", "partial"])
     await mkdir(join(directory, name), { recursive: true, mode: 0o700 });
   const names = new Set(await readdir(join(directory, "large")));
-  // A previous process may have ended while it made or removed a recipe, or wrote it out.
+  // A previous process may have ended while it created, removed or expanded a recipe.
   for (const name of names) {
     const digest = name.slice(0, 64);
-    const isLeft = names.has(digest) || !names.has(`${digest}.recipe`);
+    const isOrphaned = names.has(digest) || !names.has(`${digest}.recipe`);
     if (name.endsWith(".new")) await rm(join(directory, "large", name));
-    if (name.endsWith(".base") && isLeft) await removeRecipe(join(directory, "large", digest));
+    if (name.endsWith(".base") && isOrphaned) await removeRecipe(join(directory, "large", digest));
   }
   return new LargeBlobs(directory, cold);
 }
@@ -56,10 +56,7 @@ export async function openLargeBlobs(directory: string, cold?: ColdFiles): Promi
 /** Receives and removes large blobs. The SHA-256 is verified before a blob is stored. */
 export class LargeBlobs {
   readonly files: LargeFiles;
-  /**
-   * Digest of a new recipe → the splice from which it was made. Bound: `splicesMax` (1024); the least recently used is
-   * dropped.
-   */
+  /** Maps the digest of each new recipe to the splice from which it was made. The least recently used is dropped. */
   readonly splices: LRUCache<Digest, Splice> = new LRUCache({ max: splicesMax });
   readonly #directory: string;
   readonly #cold: ColdFiles | undefined;
@@ -74,11 +71,11 @@ export class LargeBlobs {
     this.files = new LargeFiles(directory, cold?.cache);
   }
 
-  #partialPath({ digest, by }: Owned): string {
-    return join(this.#directory, "partial", by === undefined ? digest : `${digest}.${by}`);
+  #partialPath({ digest, by: client }: ClientBlob): string {
+    return join(this.#directory, "partial", client === undefined ? digest : `${digest}.${client}`);
   }
 
-  async partialSize(blob: Owned): Promise<number> {
+  async partialSize(blob: ClientBlob): Promise<number> {
     try {
       return (await stat(this.#partialPath(blob))).size;
     } catch {
@@ -87,46 +84,46 @@ export class LargeBlobs {
   }
 
   /** Removes a client's partial file, unless it is being written. */
-  async removePartial(blob: Owned): Promise<void> {
+  async removePartial(blob: ClientBlob): Promise<void> {
     const path = this.#partialPath(blob);
     if (!this.#uploads.has(path)) await rm(path, { force: true });
   }
 
-  /** Removes partial files that were abandoned, or whose blob is stored. Returns their bytes. */
-  async forgetPartials(nowMs: number, isKept: (digest: Digest) => boolean): Promise<number> {
+  /** Removes partial files that were abandoned, or whose blob is stored. Returns the bytes freed. */
+  async forgetPartials(nowMs: number, isStored: (digest: Digest) => boolean): Promise<number> {
     let bytes = 0;
     for (const name of await readdir(join(this.#directory, "partial"))) {
       const path = join(this.#directory, "partial", name);
-      const found = await stat(path).catch(() => undefined);
-      if (found === undefined || this.#uploads.has(path)) continue;
+      const stats = await stat(path).catch(() => undefined);
+      if (stats === undefined || this.#uploads.has(path)) continue;
       const digest = name.slice(0, 64);
       if (!isDigest(digest)) continue;
       // The blob may have been completed by another client. A file that is not in the index is damaged.
-      if (!isKept(digest) && found.mtimeMs > nowMs - partialKeptMs) continue;
+      if (!isStored(digest) && stats.mtimeMs > nowMs - partialExpiryMs) continue;
       await rm(path, { force: true });
-      bytes += found.size;
+      bytes += stats.size;
     }
     return bytes;
   }
 
   /** See `BlobStore.putLarge`. */
   put(blob: PartialBlob, content: AsyncIterable<Uint8Array>, index: IndexEntry): Promise<boolean> {
-    return this.#alone(blob, content, (arriving) => this.#receive(blob, arriving, index));
+    return this.#exclusively(blob, content, (incoming) => this.#receive(blob, incoming, index));
   }
 
-  /** Runs the only upload of a client's blob. */
-  async #alone<T>(
-    blob: Owned,
+  /** Runs an upload while no other upload writes the same client's partial file. */
+  async #exclusively<T>(
+    blob: ClientBlob,
     content: AsyncIterable<Uint8Array>,
-    take: (arriving: AsyncIterable<Uint8Array>) => Promise<T>,
+    receive: (incoming: AsyncIterable<Uint8Array>) => Promise<T>,
   ): Promise<T> {
     const { digest } = blob;
     const path = this.#partialPath(blob);
-    const arriving = await this.#uploads.begin(path, content);
-    if (arriving === undefined)
+    const incoming = await this.#uploads.begin(path, content);
+    if (incoming === undefined)
       throw new BlobError("BLOB_MISSING", digest, `blob ${digest} is being written already`);
     try {
-      return await take(arriving);
+      return await receive(incoming);
     } catch (error) {
       throw writeErrorOf(digest, error);
     } finally {
@@ -140,7 +137,7 @@ export class LargeBlobs {
     middle: AsyncIterable<Uint8Array>,
     index: IndexEntry,
   ): Promise<boolean | undefined> {
-    return this.#alone(blob, middle, async (arriving) => {
+    return this.#exclusively(blob, middle, async (incoming) => {
       const drafts = join(this.#directory, "drafts");
       await mkdir(drafts, { recursive: true, mode: 0o700 });
       const file = await this.files.open(blob.splice.digest).catch(() => undefined);
@@ -150,7 +147,7 @@ export class LargeBlobs {
       try {
         const path = join(drafts, basename(this.#partialPath(blob)));
         draft = await DraftRecipe.begin({ ...blob, before, path });
-        return draft && (await this.#receiveRecipe(blob, { draft, index }, arriving));
+        return draft && (await this.#receiveRecipe(blob, { draft, index }, incoming));
       } finally {
         await file.close();
         await draft?.discard();
@@ -165,18 +162,18 @@ export class LargeBlobs {
   ): Promise<boolean> {
     const sums = await draft.write(apart(middle));
     if (sums === undefined) return false;
-    const keep = async (): Promise<void> => {
-      // A damaged file of the blob would be read instead.
+    const commit = async (): Promise<void> => {
+      // A damaged whole file of this blob would take precedence over the recipe.
       await rm(this.files.path(blob.digest), { force: true });
       await draft.moveTo(this.files.path(blob.digest));
       await this.files.syncNames();
       this.splices.set(blob.digest, blob.splice);
     };
-    await this.#complete(blob, { sums, index, keep, discard: () => draft.discard() });
+    await this.#complete(blob, { sums, index, commit, discard: () => draft.discard() });
     return true;
   }
 
-  /** Gives a blob that is a recipe a file of its own. Throws like `LargeFiles.stream`, and STORAGE_WRITE_FAILED. */
+  /** Expands a recipe into a whole file. Throws like `LargeFiles.stream`, and STORAGE_WRITE_FAILED. */
   async writeOut(
     blob: { readonly digest: Digest; readonly size: number },
     isRemoved: () => boolean,
@@ -192,12 +189,12 @@ export class LargeBlobs {
         `${this.#directory} has ${bavail * bsize} bytes free, and needs ${blob.size + spareBytes} to write out the recipe of blob ${blob.digest}; free some`,
       );
     const content = this.files.stream(blob, { start: 0, end: blob.size });
-    const index = { isKept: isRemoved, kept: () => undefined };
-    const whole = { ...blob, offset: 0, by: "recipe" };
+    const index = { isStored: isRemoved, markStored: () => undefined };
+    const expanded = { ...blob, offset: 0, by: "recipe" };
     try {
-      await this.put(whole, content, index);
+      await this.put(expanded, content, index);
     } finally {
-      await this.removePartial(whole);
+      await this.removePartial(expanded);
     }
   }
 
@@ -217,13 +214,17 @@ export class LargeBlobs {
   }
 
   /** See `BlobStore.readPart`. */
-  async readPart(blob: Owned, start: number, room: Uint8Array): Promise<Uint8Array | undefined> {
+  async readPart(
+    blob: ClientBlob,
+    start: number,
+    buffer: Uint8Array,
+  ): Promise<Uint8Array | undefined> {
     const flags = constants.O_RDONLY | constants.O_NOFOLLOW;
     const handle = await open(this.#partialPath(blob), flags).catch(() => undefined);
     if (handle === undefined) return undefined;
     try {
-      const { bytesRead } = await handle.read(room, 0, room.length, start);
-      return room.subarray(0, bytesRead);
+      const { bytesRead } = await handle.read(buffer, 0, buffer.length, start);
+      return buffer.subarray(0, bytesRead);
     } finally {
       await handle.close();
     }
@@ -239,18 +240,19 @@ export class LargeBlobs {
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
     const handle = await open(path, flags, 0o600);
     try {
-      // An earlier transfer may have stated a larger size. Bytes beyond this one would be hashed, and then cut off.
-      const present = Math.min(size, (await handle.stat()).size);
-      if (offset > present) {
-        const why = `only ${present} bytes of blob ${digest} are here, not ${offset}`;
-        throw new BlobError("BLOB_MISSING", digest, why);
+      // An earlier transfer may have declared a larger size. Bytes beyond this size would be hashed, and then
+      // truncated.
+      const storedBytes = Math.min(size, (await handle.stat()).size);
+      if (offset > storedBytes) {
+        const message = `only ${storedBytes} bytes of blob ${digest} are here, not ${offset}`;
+        throw new BlobError("BLOB_MISSING", digest, message);
       }
       const sums = await sumsOfPrefix(handle, offset);
-      const at = await writeAll(handle, { blob, sums }, content);
-      if (at < size) return false;
+      const end = await writeAll(handle, { blob, sums }, content);
+      if (end < size) return false;
       await handle.truncate(size);
-      const keep = (): Promise<void> => this.#keep(blob, handle);
-      await this.#complete(blob, { sums, index, keep, discard: () => rm(path, { force: true }) });
+      const commit = (): Promise<void> => this.#commitFile(blob, handle);
+      await this.#complete(blob, { sums, index, commit, discard: () => rm(path, { force: true }) });
       return true;
     } finally {
       await handle.close();
@@ -260,27 +262,27 @@ export class LargeBlobs {
   /** Verifies complete content and stores it. Everything is durable before the index names the blob. */
   async #complete(
     { digest, size }: Pick<PartialBlob, "digest" | "size">,
-    { sums, index, keep, discard }: Received,
+    { sums, index, commit, discard }: ReceivedBlob,
   ): Promise<void> {
     if (sums.digest() !== digest) {
       await discard();
-      const why = `the ${size} bytes received are not blob ${digest}`;
-      throw new BlobError("BLOB_CORRUPT", digest, why);
+      const message = `the ${size} bytes received are not blob ${digest}`;
+      throw new BlobError("BLOB_CORRUPT", digest, message);
     }
     // Another transfer of the same blob may have ended at the same moment.
     while (this.#completing.has(digest)) await this.#completing.get(digest)?.catch(() => undefined);
     const store = async (): Promise<void> => {
       // A file that is not in the index is damaged or incomplete, so it is replaced.
-      if (index.isKept()) await discard();
-      else await writeOutboard(this.files.outboardPath(digest), sums).then(keep);
-      index.kept();
+      if (index.isStored()) await discard();
+      else await writeOutboard(this.files.outboardPath(digest), sums).then(commit);
+      index.markStored();
     };
     const storing = store().finally(() => this.#completing.delete(digest));
     this.#completing.set(digest, storing);
     await storing;
   }
 
-  async #keep(blob: PartialBlob, handle: FileHandle): Promise<void> {
+  async #commitFile(blob: PartialBlob, handle: FileHandle): Promise<void> {
     const path = this.files.path(blob.digest);
     await handle.sync();
     await rename(this.#partialPath(blob), path);

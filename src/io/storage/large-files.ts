@@ -17,20 +17,17 @@ import {
 import type { ColdCache } from "./cold-cache.ts";
 import { lengthOf, RecipeFile } from "./recipe.ts";
 
-const chunk = limits.blobChunkBytes;
+const chunkBytes = limits.blobChunkBytes;
 
 /**
- * Reads blobs that are too large to be packed, each a file of its own or a recipe. Another file has the CRC-32 of each
- * chunk. They protect against bit rot: every piece is verified before it is handed out.
+ * Reads blobs that are too large to be packed. Each is a whole file or a recipe (delta), and a second file has the
+ * CRC-32 of each chunk. The checksums protect against bit rot: every piece is verified before it is returned.
  */
 export class LargeFiles {
   readonly #directory: string;
   readonly #cold: ColdCache | undefined;
-  /**
-   * Blobs whose checksum files are being computed again. Bound: blobs that are being read while their lost checksum
-   * files are made again.
-   */
-  readonly #summing = new Map<Digest, Promise<void>>();
+  /** Running recomputations of lost checksum files. Bound: one per blob that is being read. */
+  readonly #recomputing = new Map<Digest, Promise<void>>();
 
   constructor(directory: string, cold: ColdCache | undefined) {
     this.#directory = directory;
@@ -47,24 +44,24 @@ export class LargeFiles {
 
   /** The blobs that have files, whether they are in the index or not, and whether each is a recipe. */
   async all(): Promise<ReadonlyMap<Digest, boolean>> {
-    const found = new Map<Digest, boolean>();
+    const blobs = new Map<Digest, boolean>();
     for (const name of await readdir(join(this.#directory, "large"))) {
       const digest = name.replace(/\.recipe$/, "");
-      if (isDigest(digest)) found.set(digest, digest !== name);
+      if (isDigest(digest)) blobs.set(digest, digest !== name);
     }
-    return found;
+    return blobs;
   }
 
-  /** Whether the files have the content of their name. If so, it writes the checksums again. */
+  /** Whether a blob's files match its digest. If so, it rewrites the checksum file. */
   async verify(digest: Digest): Promise<boolean> {
     const size = await this.size(digest);
     if (size === undefined) return false;
     const file = await this.open(digest);
-    const sums = await sumsOfPrefix(file, size)
+    const hasher = await sumsOfPrefix(file, size)
       .catch(unlessLoss)
       .finally(() => file.close());
-    if (sums?.digest() !== digest) return false;
-    await writeOutboard(this.outboardPath(digest), sums);
+    if (hasher?.digest() !== digest) return false;
+    await writeOutboard(this.outboardPath(digest), hasher);
     return true;
   }
 
@@ -76,7 +73,7 @@ export class LargeFiles {
     return syncDirectory(join(this.#directory, "large"));
   }
 
-  /** Size by the files; `undefined` for a damaged recipe. */
+  /** Returns a blob's size according to its files; `undefined` for a damaged recipe. */
   async size(digest: Digest): Promise<number | undefined> {
     const recipe = await this.recipe(digest).catch(unlessLoss);
     await recipe?.close();
@@ -94,37 +91,37 @@ export class LargeFiles {
 
   /** Opens the content of a blob. If the disk lost it, it comes from the bucket. */
   async open(digest: Digest): Promise<BlobFile> {
-    const whole = (): Promise<BlobFile> =>
+    const openWholeFile = (): Promise<BlobFile> =>
       open(this.path(digest), constants.O_RDONLY | constants.O_NOFOLLOW);
-    const found = (await whole().catch(unlessLoss)) ?? (await this.recipe(digest));
-    if (found !== undefined) return found;
-    // Or its recipe was written out just now.
+    const file = (await openWholeFile().catch(unlessLoss)) ?? (await this.recipe(digest));
+    if (file !== undefined) return file;
+    // The bucket may have the file, or its recipe may have been expanded just now.
     await this.#cold?.dig(largeName(digest));
-    return whole();
+    return openWholeFile();
   }
 
-  /** Reads the checksum file of a blob. If the disk lost it, computes it again from the copy in the bucket. */
-  async #outboard(digest: Digest, size: number): Promise<Buffer> {
+  /** Reads the checksum file of a blob. If the disk lost it, recomputes it from the copy in the bucket. */
+  async #readChecksums(digest: Digest, size: number): Promise<Buffer> {
     const path = this.outboardPath(digest);
-    const found = await readOutboard(digest, path, size).catch((error: unknown) => {
+    const stored = await readOutboard(digest, path, size).catch((error: unknown) => {
       if (this.#cold === undefined) throw error;
       return unlessLoss(error);
     });
-    if (found !== undefined) return found;
-    const summing =
-      this.#summing.get(digest) ??
-      this.#sumAgain(digest).finally(() => this.#summing.delete(digest));
-    this.#summing.set(digest, summing);
-    await summing;
+    if (stored !== undefined) return stored;
+    const recomputing =
+      this.#recomputing.get(digest) ??
+      this.#recomputeChecksums(digest).finally(() => this.#recomputing.delete(digest));
+    this.#recomputing.set(digest, recomputing);
+    await recomputing;
     return readOutboard(digest, path, size);
   }
 
-  async #sumAgain(digest: Digest): Promise<void> {
-    const sums = new Sums();
-    for await (const piece of this.#cold?.read(largeName(digest)) ?? []) sums.update(piece);
-    if (sums.digest() !== digest)
+  async #recomputeChecksums(digest: Digest): Promise<void> {
+    const hasher = new Sums();
+    for await (const piece of this.#cold?.read(largeName(digest)) ?? []) hasher.update(piece);
+    if (hasher.digest() !== digest)
       throw new BlobError("BLOB_CORRUPT", digest, `the bucket does not have blob ${digest}`);
-    await writeOutboard(this.outboardPath(digest), sums);
+    await writeOutboard(this.outboardPath(digest), hasher);
   }
 
   /** Returns the checksums of the chunks. Throws like {@link stream}. */
@@ -132,52 +129,62 @@ export class LargeFiles {
     digest: Digest,
     size: number,
   ): Promise<{ readonly chunkBytes: number; readonly sums: Uint8Array }> {
-    const outboard = await this.#outboard(digest, size);
-    return { chunkBytes: chunk, sums: outboard.subarray(0, -checksumBytes) };
+    const checksums = await this.#readChecksums(digest, size);
+    return { chunkBytes, sums: checksums.subarray(0, -checksumBytes) };
   }
 
   /**
-   * Reads bytes `start` to `end` (exclusive) in verified pieces, each in a buffer from `roomFor`. Throws
-   * {@link BlobError}, and errors of the disk.
+   * Reads bytes `start` to `end` (exclusive) in verified pieces, each in a buffer from `allocate`. Throws {@link
+   * BlobError}, and disk errors.
    */
   async *stream(
     { digest, size }: { readonly digest: Digest; readonly size: number },
     {
       start,
       end,
-      stretchBytes: asked = 0,
+      stretchBytes: requestedBytes = 0,
     }: { readonly start: number; readonly end: number; readonly stretchBytes?: number },
-    roomFor: (bytes: number) => Buffer = Buffer.allocUnsafe,
+    allocate: (bytes: number) => Buffer = Buffer.allocUnsafe,
   ): AsyncGenerator<Uint8Array> {
     const path = this.path(digest);
-    const stretch = asked === 0 ? stretchBytes : Math.max(chunk, asked - (asked % chunk));
-    const checksums = await this.#outboard(digest, size);
+    const stride =
+      requestedBytes === 0
+        ? stretchBytes
+        : Math.max(chunkBytes, requestedBytes - (requestedBytes % chunkBytes));
+    const checksums = await this.#readChecksums(digest, size);
     let file = await this.open(digest);
-    const isRightAgain = async (
+    const recoverAndRetry = async (
       [from, to]: readonly [number, number],
-      isRight: () => Promise<boolean>,
+      readAndVerify: () => Promise<boolean>,
     ): Promise<boolean> => {
-      // A recipe may have been written out meanwhile, and its base freed.
+      // A recipe may have been expanded in the meantime, and its base evicted.
       if (file instanceof RecipeFile) {
         const stale = file;
         file = await this.open(digest);
         await stale.close();
-        if (await isRight()) return true;
+        if (await readAndVerify()) return true;
       }
       const range = { start: from, end: to };
-      return (await this.#cold?.bring(largeName(digest), range)) === true && isRight();
+      return (await this.#cold?.bring(largeName(digest), range)) === true && readAndVerify();
     };
     try {
-      for (let at = start - (start % chunk); at < end; at += stretch) {
-        const wanted = Math.min(stretch, size - at, Math.ceil((end - at) / chunk) * chunk);
-        const buffer = roomFor(wanted);
-        const isRight = async (): Promise<boolean> => {
-          const { bytesRead } = await file.read(buffer, 0, wanted, at);
-          return bytesRead === wanted && areRight(buffer, checksums, at / chunk);
+      for (let offset = start - (start % chunkBytes); offset < end; offset += stride) {
+        const length = Math.min(
+          stride,
+          size - offset,
+          Math.ceil((end - offset) / chunkBytes) * chunkBytes,
+        );
+        const buffer = allocate(length);
+        const readAndVerify = async (): Promise<boolean> => {
+          const { bytesRead } = await file.read(buffer, 0, length, offset);
+          return bytesRead === length && areRight(buffer, checksums, offset / chunkBytes);
         };
-        if (!(await isRight()) && !(await isRightAgain([at, at + wanted], isRight)))
-          throw new BlobError("BLOB_CORRUPT", digest, `${path} is damaged near byte ${at}`);
-        yield buffer.subarray(Math.max(0, start - at), Math.min(wanted, end - at));
+        if (
+          !(await readAndVerify()) &&
+          !(await recoverAndRetry([offset, offset + length], readAndVerify))
+        )
+          throw new BlobError("BLOB_CORRUPT", digest, `${path} is damaged near byte ${offset}`);
+        yield buffer.subarray(Math.max(0, start - offset), Math.min(length, end - offset));
       }
     } finally {
       await file.close();
@@ -190,22 +197,22 @@ export function largeName(digest: Digest): string {
   return `large/${digest}`;
 }
 
-/** Returns an allocator that reuses `count` buffers in turn. With two, one can be filled while the other is used. */
+/** Returns an allocator that cycles through `count` buffers. With two, one can be filled while the other is in use. */
 export function roomsInTurn(count: 1 | 2): (bytes: number) => Buffer {
-  const rooms: Buffer[] = [];
-  let turn = 0;
+  const buffers: Buffer[] = [];
+  let index = 0;
   return (bytes) => {
-    turn = (turn + 1) % count;
-    let room = rooms[turn];
-    if (room === undefined || room.length < bytes) {
-      room = Buffer.allocUnsafe(bytes);
-      rooms[turn] = room;
+    index = (index + 1) % count;
+    let buffer = buffers[index];
+    if (buffer === undefined || buffer.length < bytes) {
+      buffer = Buffer.allocUnsafe(bytes);
+      buffers[index] = buffer;
     }
-    return room.subarray(0, bytes);
+    return buffer.subarray(0, bytes);
   };
 }
 
-/** Rethrows an error, unless it proves that a file is missing or damaged. */
+/** Returns `undefined` if the error proves that a file is missing or damaged. Rethrows any other error. */
 export function unlessLoss(error: unknown): undefined {
   const code = error instanceof Error && "code" in error ? error.code : undefined;
   if (code === "ENOENT" || code === "EIO" || code === "BLOB_CORRUPT") return undefined;

@@ -4,45 +4,51 @@ import { writeWhole } from "../files/index.ts";
 import { BlobError, type PartialBlob, StorageError } from "../ports/index.ts";
 import { type Sums, stretchBytes } from "./checksums.ts";
 
-/** Writes the content in large stretches. Returns the offset of its end. If the content fails, writes what arrived. */
+/**
+ * Writes the content in large blocks. Returns the offset of its end. If the source fails, it still writes what arrived.
+ */
 export async function writeAll(
   handle: FileHandle,
-  into: {
+  target: {
     readonly blob: PartialBlob;
     readonly sums: Sums;
   },
   content: AsyncIterable<Uint8Array>,
 ): Promise<number> {
-  const { digest, size, offset } = into.blob;
-  const room = Buffer.allocUnsafe(Math.max(0, Math.min(stretchBytes, size - offset)));
-  let [at, waiting] = [offset, 0];
+  const { digest, size, offset } = target.blob;
+  const buffer = Buffer.allocUnsafe(Math.max(0, Math.min(stretchBytes, size - offset)));
+  let [position, buffered] = [offset, 0];
   const flush = async (): Promise<void> => {
-    const stretch = room.subarray(0, waiting);
-    waiting = 0;
-    into.sums.update(stretch);
-    await writeWhole(handle, [stretch], at - stretch.length);
+    const block = buffer.subarray(0, buffered);
+    buffered = 0;
+    target.sums.update(block);
+    await writeWhole(handle, [block], position - block.length);
   };
   try {
     for await (const piece of apart(content)) {
-      if (at + piece.length > size) {
-        const why = `the source sent more than the ${size} bytes of blob ${digest}`;
-        throw new BlobError("BLOB_CORRUPT", digest, why);
+      if (position + piece.length > size) {
+        const message = `the source sent more than the ${size} bytes of blob ${digest}`;
+        throw new BlobError("BLOB_CORRUPT", digest, message);
       }
-      for (let done = 0; done < piece.length; ) {
-        const some = piece.subarray(done, done + room.length - waiting);
-        room.set(some, waiting);
-        [at, waiting, done] = [at + some.length, waiting + some.length, done + some.length];
-        if (waiting === room.length) await flush();
+      for (let copied = 0; copied < piece.length; ) {
+        const slice = piece.subarray(copied, copied + buffer.length - buffered);
+        buffer.set(slice, buffered);
+        [position, buffered, copied] = [
+          position + slice.length,
+          buffered + slice.length,
+          copied + slice.length,
+        ];
+        if (buffered === buffer.length) await flush();
       }
     }
   } finally {
-    // After a failure too, the received bytes are written: the next attempt continues there.
+    // The received bytes are written after a failure too, so that the next attempt can resume there.
     await flush();
   }
-  return at;
+  return position;
 }
 
-/** Marks an error of the content's source. Without it, a socket error would look like one of the disk. */
+/** Marks an error of the content's source. Without it, a socket error would look like a disk error. */
 class SourceError extends Error {}
 
 /** Passes the content on, and wraps its errors in {@link SourceError}. */
@@ -54,12 +60,12 @@ export async function* apart(content: AsyncIterable<Uint8Array>): AsyncGenerator
   }
 }
 
-/** Turns an error of the disk into STORAGE_WRITE_FAILED. Returns that of a source as it was. */
+/** Turns a disk error into STORAGE_WRITE_FAILED. Returns an error of the source unwrapped. */
 export function writeErrorOf(digest: Digest, error: unknown): unknown {
   if (error instanceof SourceError) return error.cause;
   if (error instanceof BlobError || !isDiskError(error)) return error;
-  const why = `cannot write blob ${digest}: ${String(error)}`;
-  return new StorageError("STORAGE_WRITE_FAILED", why, { cause: error });
+  const message = `cannot write blob ${digest}: ${String(error)}`;
+  return new StorageError("STORAGE_WRITE_FAILED", message, { cause: error });
 }
 
 function isDiskError(error: unknown): boolean {

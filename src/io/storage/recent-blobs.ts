@@ -1,7 +1,7 @@
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../core/base/index.ts";
 
-/** Memory of an entry besides the bytes of its blob. */
+/** Memory overhead of an entry, in bytes. */
 const entryBytes = 512;
 
 /** A cache of small blobs that were read and verified. It evicts the least recently used ones. */
@@ -26,11 +26,11 @@ export class RecentBlobs {
   }
 
   keep(digest: Digest, bytes: Uint8Array): void {
-    this.#blobs.set(digest, ownBuffer(bytes));
+    this.#blobs.set(digest, detachView(bytes));
   }
 }
 
 /** Copies a small view of a large buffer, since the view would keep the whole buffer in memory. */
-function ownBuffer(bytes: Uint8Array): Uint8Array {
+function detachView(bytes: Uint8Array): Uint8Array {
   return bytes.buffer.byteLength > 2 * bytes.length ? new Uint8Array(bytes) : bytes;
 }

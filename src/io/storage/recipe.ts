@@ -5,7 +5,10 @@ import { assert, bigEndian, type Digest, readBigEndian } from "../../core/base/i
 import { BlobError, type Splice } from "../ports/index.ts";
 import type { BlobFile } from "./checksums.ts";
 
-/** Bytes of a blob that follow one another in the base, from `baseAt` on, or in the recipe itself. */
+/**
+ * A recipe stores a large blob as a delta against a base file, as a list of extents. An extent is a contiguous range of
+ * the blob: either a copy of the base from `baseAt` on, or literal bytes in the recipe itself.
+ */
 export interface Extent {
   readonly length: number;
   readonly baseAt?: number | undefined;
@@ -13,52 +16,58 @@ export interface Extent {
 
 const version = 1;
 const extentsMax = 1024;
-/** Version and count; length and place of an extent; checksum. Bytes. */
-const [leadBytes, extentBytes, tailBytes] = [3, 12, 4];
-/** Most new bytes in a recipe. Unlike the transfer of a whole file, that of a recipe cannot be resumed. */
+/** Sizes in bytes of the header (version and count), of an extent (length and offset), and of the checksum. */
+const [headerBytes, extentBytes, crcBytes] = [3, 12, 4];
+/** Most new bytes in a recipe. The transfer of a recipe cannot be resumed, unlike that of a whole file. */
 const middleBytesMax = 16 * 1024 * 1024;
-/** A recipe consists of its base, and uses its base, at least to this share. */
-const sharedLeast = 0.75;
+/** The bytes shared with the base must be at least this fraction of both the blob and the base. */
+const sharedFractionMin = 0.75;
 
 export const lengthOf = (extents: readonly Extent[]): number =>
   extents.reduce((sum, { length }) => sum + length, 0);
 
-/** The extents of bytes `start` to `end` (exclusive), each with its place `at` in the blob. */
+/** Returns the extents of bytes `start` to `end` (exclusive), each with its offset `at` in the blob. */
 export function sliceOf(
   extents: readonly Extent[],
   start: number,
   end: number,
 ): (Extent & { readonly at: number })[] {
-  const found: (Extent & { readonly at: number })[] = [];
+  const slices: (Extent & { readonly at: number })[] = [];
   let next = 0;
   for (const { length, baseAt } of extents) {
     const [first, at] = [next, Math.max(start, next)];
     next += length;
-    const kept = Math.min(end, next) - at;
-    if (kept > 0)
-      found.push({ at, length: kept, baseAt: baseAt === undefined ? baseAt : baseAt + at - first });
+    const overlap = Math.min(end, next) - at;
+    if (overlap > 0)
+      slices.push({
+        at,
+        length: overlap,
+        baseAt: baseAt === undefined ? baseAt : baseAt + at - first,
+      });
   }
-  return found;
+  return slices;
 }
 
 /**
- * Returns the extents of a blob of `size` bytes that begins and ends like one with the extents `before`. Both have the
- * same base, of `baseBytes`, so recipes never form chains. `undefined` if a file of its own is better.
+ * Returns the extents of a blob of `size` bytes that shares its prefix and suffix with the blob that `previous`
+ * describes. Both have the same base, of `baseBytes`, so recipes never form delta chains. Returns `undefined` if a
+ * whole file is better.
  */
 export function splicedExtents(
-  before: readonly Extent[],
+  previous: readonly Extent[],
   { prefix, suffix }: Pick<Splice, "prefix" | "suffix">,
   { size, baseBytes }: { readonly size: number; readonly baseBytes: number },
 ): readonly Extent[] | undefined {
-  const [old, middle] = [lengthOf(before), size - prefix - suffix];
-  if (middle < 0 || middle > middleBytesMax || Math.max(prefix, suffix) > old) return undefined;
-  const all: Extent[] = [
-    ...sliceOf(before, 0, prefix),
+  const [previousSize, middle] = [lengthOf(previous), size - prefix - suffix];
+  if (middle < 0 || middle > middleBytesMax || Math.max(prefix, suffix) > previousSize)
+    return undefined;
+  const spliced: Extent[] = [
+    ...sliceOf(previous, 0, prefix),
     { length: middle },
-    ...sliceOf(before, old - suffix, old),
+    ...sliceOf(previous, previousSize - suffix, previousSize),
   ];
   const extents: Extent[] = [];
-  for (const { length, baseAt } of all) {
+  for (const { length, baseAt } of spliced) {
     const last = extents.at(-1);
     if (last !== undefined && last.baseAt === undefined && baseAt === undefined)
       extents.splice(-1, 1, { length: last.length + length });
@@ -66,11 +75,12 @@ export function splicedExtents(
   }
   assert(lengthOf(extents) === size, "a recipe has all bytes of its blob");
   const shared = lengthOf(extents.filter(({ baseAt }) => baseAt !== undefined));
-  const isGood = shared >= sharedLeast * Math.max(size, baseBytes) && extents.length <= extentsMax;
-  return isGood ? extents : undefined;
+  const isWorthwhile =
+    shared >= sharedFractionMin * Math.max(size, baseBytes) && extents.length <= extentsMax;
+  return isWorthwhile ? extents : undefined;
 }
 
-/** The beginning of a recipe's file. The recipe's own bytes follow it, in the order of their extents. */
+/** Encodes the header of a recipe's file. The literal bytes follow it, in the order of their extents. */
 export function encodeExtents(extents: readonly Extent[]): Buffer {
   const body = Buffer.concat([
     bigEndian(version, 1),
@@ -80,79 +90,87 @@ export function encodeExtents(extents: readonly Extent[]): Buffer {
       bigEndian(baseAt + 1, 6),
     ]),
   ]);
-  return Buffer.concat([body, bigEndian(crc32(body), tailBytes)]);
+  return Buffer.concat([body, bigEndian(crc32(body), crcBytes)]);
 }
 
 async function readExtents(file: FileHandle): Promise<readonly Extent[] | undefined> {
-  const room = Buffer.alloc(leadBytes + extentsMax * extentBytes + tailBytes);
-  const { bytesRead } = await file.read(room, 0, room.length, 0);
-  const count = room.readUInt16BE(1);
-  const end = leadBytes + count * extentBytes;
-  if (room[0] !== version || end + tailBytes > bytesRead) return undefined;
-  if (room.readUInt32BE(end) !== crc32(room.subarray(0, end))) return undefined;
+  const buffer = Buffer.alloc(headerBytes + extentsMax * extentBytes + crcBytes);
+  const { bytesRead } = await file.read(buffer, 0, buffer.length, 0);
+  const count = buffer.readUInt16BE(1);
+  const end = headerBytes + count * extentBytes;
+  if (buffer[0] !== version || end + crcBytes > bytesRead) return undefined;
+  if (buffer.readUInt32BE(end) !== crc32(buffer.subarray(0, end))) return undefined;
   return Array.from({ length: count }, (_, i) => {
-    const at = leadBytes + i * extentBytes;
-    const place = readBigEndian(room.subarray(at + 6, at + 12));
-    const length = readBigEndian(room.subarray(at, at + 6));
-    return { length, baseAt: place === 0 ? undefined : place - 1 };
+    const at = headerBytes + i * extentBytes;
+    const baseOffsetPlusOne = readBigEndian(buffer.subarray(at + 6, at + 12));
+    const length = readBigEndian(buffer.subarray(at, at + 6));
+    return { length, baseAt: baseOffsetPlusOne === 0 ? undefined : baseOffsetPlusOne - 1 };
   });
 }
 
-/** The two files of a recipe: its extents and own bytes, and a hard link to the file of its base. */
+/** The two files of a recipe: its extents and literal bytes, and a hard link to the file of its base. */
 export const recipeFiles = (path: string): Readonly<Record<"recipe" | "base", string>> => ({
   recipe: `${path}.recipe`,
   base: `${path}.base`,
 });
 
-/** A blob that is stored as a recipe, read like a file. */
+/** A blob that is stored as a recipe (delta), read like a file. */
 export class RecipeFile implements BlobFile {
   readonly extents: readonly Extent[];
-  readonly #own: FileHandle;
+  readonly #recipe: FileHandle;
   readonly #base: FileHandle;
 
-  private constructor(extents: readonly Extent[], own: FileHandle, base: FileHandle) {
+  private constructor(extents: readonly Extent[], recipe: FileHandle, base: FileHandle) {
     this.extents = extents;
-    this.#own = own;
+    this.#recipe = recipe;
     this.#base = base;
   }
 
-  /** `path` is that of the blob, without an ending. Throws BLOB_CORRUPT, and errors of the disk. */
+  /** `path` is the blob's path, without an extension. Throws BLOB_CORRUPT, and disk errors. */
   static async open(digest: Digest, path: string): Promise<RecipeFile> {
     const { recipe, base } = recipeFiles(path);
     const flags = constants.O_RDONLY | constants.O_NOFOLLOW;
-    const own = await open(recipe, flags);
+    const handle = await open(recipe, flags);
     try {
-      const extents = await readExtents(own);
+      const extents = await readExtents(handle);
       if (extents === undefined)
         throw new BlobError("BLOB_CORRUPT", digest, `${recipe} is damaged`);
-      return new RecipeFile(extents, own, await open(base, flags));
+      return new RecipeFile(extents, handle, await open(base, flags));
     } catch (error) {
-      await own.close();
+      await handle.close();
       throw error;
     }
   }
 
   // biome-ignore lint/complexity/useMaxParams: those of a file handle
   async read(
-    room: Buffer,
+    buffer: Buffer,
     offset: number,
     length: number,
     position: number,
   ): Promise<{ readonly bytesRead: number }> {
-    const ownBefore = sliceOf(this.extents, 0, position).filter((one) => one.baseAt === undefined);
-    let ownAt = leadBytes + this.extents.length * extentBytes + tailBytes + lengthOf(ownBefore);
+    const literalsBefore = sliceOf(this.extents, 0, position).filter(
+      (extent) => extent.baseAt === undefined,
+    );
+    let literalOffset =
+      headerBytes + this.extents.length * extentBytes + crcBytes + lengthOf(literalsBefore);
     let bytesRead = 0;
     for (const extent of sliceOf(this.extents, position, position + length)) {
-      const file = extent.baseAt === undefined ? this.#own : this.#base;
-      const read = await file.read(room, offset + bytesRead, extent.length, extent.baseAt ?? ownAt);
-      bytesRead += read.bytesRead;
-      if (read.bytesRead < extent.length) break;
-      if (extent.baseAt === undefined) ownAt += extent.length;
+      const file = extent.baseAt === undefined ? this.#recipe : this.#base;
+      const result = await file.read(
+        buffer,
+        offset + bytesRead,
+        extent.length,
+        extent.baseAt ?? literalOffset,
+      );
+      bytesRead += result.bytesRead;
+      if (result.bytesRead < extent.length) break;
+      if (extent.baseAt === undefined) literalOffset += extent.length;
     }
     return { bytesRead };
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#own.close(), this.#base.close()]);
+    await Promise.all([this.#recipe.close(), this.#base.close()]);
   }
 }

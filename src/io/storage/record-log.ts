@@ -20,8 +20,8 @@ import {
 } from "./record-reader.ts";
 
 const recordBytesMax = 2 ** 31 - 1;
-/** Least bytes per disk access: for a single record, and for many adjacent ones. */
-const readAlong = { one: 4096, many: 1 << 17 };
+/** Read-ahead, the minimum bytes per disk access: for a single record, and for many adjacent ones. */
+const readAheadBytes = { one: 4096, many: 1 << 17 };
 const scanChunkBytes = 1 << 20;
 
 /** Returns the file name of a segment. */
@@ -32,8 +32,8 @@ export function segmentName(number: number): string {
 export interface RecordLogOptions {
   readonly directory: string;
   /**
-   * Everything before this position was durable once, so damage there is bit rot and an error. Damage after it is the
-   * torn end of an unacknowledged write, and is cut off.
+   * Everything before this position is known to have been durable, so damage there is bit rot and an error. Damage
+   * after it is the torn end of an unacknowledged write, and is truncated.
    */
   readonly durable: Position;
   /** Size at which a segment is full and the next one begins, in bytes. */
@@ -72,7 +72,7 @@ export async function openRecordLog(options: RecordLogOptions): Promise<FileReco
   }
 }
 
-/** A record log in segment files. Appended records are buffered until the next sync. */
+/** A record log in segment files; the write-ahead log is one. Appended records are buffered until the next sync. */
 export class FileRecordLog implements RecordLog {
   readonly #options: RecordLogOptions;
   readonly #files: FileSystem;
@@ -80,7 +80,7 @@ export class FileRecordLog implements RecordLog {
   readonly #segments: Segment[];
   /** End of the last segment, with the buffered records. */
   #offset = 0;
-  /** Bound: what one turn, or concurrent uploads (4 MiB each), append before the next sync. */
+  /** Bound: what one loop iteration, or concurrent uploads (4 MiB each), append before the next sync. */
   #buffer: Uint8Array[] = [];
   /** Offset at which the buffer will be written. */
   #bufferedFrom = 0;
@@ -88,7 +88,7 @@ export class FileRecordLog implements RecordLog {
   #buffered = 0;
   /** The next segment, created and not used yet. */
   #next: Segment | undefined;
-  #isToBeSealed = false;
+  #isSealRequested = false;
   #syncing: Promise<void> = Promise.resolve();
   #failure: StorageError | undefined;
 
@@ -102,7 +102,7 @@ export class FileRecordLog implements RecordLog {
     return { segment: Math.max(0, this.#segments.length - 1), offset: this.#offset };
   }
 
-  /** Finds the end of the last segment, and cuts off a torn write. */
+  /** Finds the end of the last segment, and truncates a torn write. */
   async recover(): Promise<void> {
     await this.#dropEmptySegments();
     const last = this.#segments.at(-1);
@@ -138,9 +138,9 @@ export class FileRecordLog implements RecordLog {
       await last.handle.close();
       await this.#files.unlink(last.path);
     }
-    const isWhole =
+    const hasDurableSegment =
       durable.segment < this.#segments.length || (durable.segment === 0 && durable.offset === 0);
-    if (isWhole) return;
+    if (hasDurableSegment) return;
     throw corrupt(
       this.#options.directory,
       durable.offset,
@@ -149,7 +149,7 @@ export class FileRecordLog implements RecordLog {
   }
 
   append(type: number, bytes: Uint8Array): Position {
-    // No sync would empty the buffer any more.
+    // After a failure, no sync would ever drain the buffer.
     if (this.#failure !== undefined) throw this.#failure;
     const position = this.end;
     const head = Buffer.alloc(headBytes);
@@ -167,7 +167,7 @@ export class FileRecordLog implements RecordLog {
    * pages (pitfall 14).
    */
   sync(): Promise<void> {
-    // Syncs run one after another, so that none overlaps with a rotation.
+    // Syncs are serialised, so that none overlaps with a rotation.
     this.#syncing = this.#syncing.catch(() => undefined).then(() => this.#syncNow());
     return this.#syncing;
   }
@@ -176,19 +176,19 @@ export class FileRecordLog implements RecordLog {
     if (this.#failure !== undefined) throw this.#failure;
     const last = this.#last();
     const buffer = this.#buffer;
-    const [at, length] = [this.#bufferedFrom, this.#buffered];
+    const [offset, length] = [this.#bufferedFrom, this.#buffered];
     this.#buffer = [];
     this.#buffered = 0;
-    this.#bufferedFrom = at + length;
+    this.#bufferedFrom = offset + length;
     try {
-      const end = await writeWhole(last.handle, buffer, at);
-      assert(end === at + length, "the log buffer does not change while it is written");
+      const end = await writeWhole(last.handle, buffer, offset);
+      assert(end === offset + length, "the log buffer does not change while it is written");
       await last.handle.datasync();
       if (this.#isFull) await this.#rotate();
     } catch (error) {
       this.#failure = new StorageError(
         "STORAGE_WRITE_FAILED",
-        `cannot write ${last.path}: ${messageOf(error)}`,
+        `cannot write ${last.path}: ${errorMessage(error)}`,
         {
           cause: error,
         },
@@ -203,26 +203,26 @@ export class FileRecordLog implements RecordLog {
   }
 
   get #isFull(): boolean {
-    return this.#offset >= this.segmentBytes || (this.#isToBeSealed && this.#offset > 0);
+    return this.#offset >= this.segmentBytes || (this.#isSealRequested && this.#offset > 0);
   }
 
   /** Closes the last segment and continues in a new one, so that {@link empty} can free it later. */
   seal(): Promise<void> {
-    this.#isToBeSealed = true;
+    this.#isSealRequested = true;
     return this.sync();
   }
 
   read(position: Position): Promise<LogRecord> {
-    return new RecordReader(this.#segments, readAlong.one).read(position);
+    return new RecordReader(this.#segments, readAheadBytes.one).read(position);
   }
 
   reader(): RecordReader {
-    return new RecordReader(this.#segments, readAlong.many);
+    return new RecordReader(this.#segments, readAheadBytes.many);
   }
 
   /**
-   * Reads adjacent records of one segment at once. `sizes` has their expected lengths. Returns `undefined` in place of
-   * a record that is damaged or has another length.
+   * Reads adjacent records of one segment at once. `sizes` has their expected lengths. Returns `undefined` for a record
+   * that is damaged or has another length.
    */
   async readRun(
     positions: readonly Position[],
@@ -238,10 +238,10 @@ export class FileRecordLog implements RecordLog {
       const start = offset - first.offset + headBytes;
       const head = buffer.subarray(start - headBytes, start);
       const bytes = buffer.subarray(start, start + (sizes[i] ?? 0));
-      const isWhole =
+      const isIntact =
         head.readUInt32BE(0) === bytes.length &&
         head.readUInt32BE(5) === checksum(head.readUInt8(4), bytes);
-      return isWhole ? bytes : undefined;
+      return isIntact ? bytes : undefined;
     });
   }
 
@@ -273,10 +273,10 @@ export class FileRecordLog implements RecordLog {
 
   /** Frees the disk space of a sealed segment. Its number stays in use. */
   async empty(segment: number): Promise<void> {
-    const found = this.#segments[segment];
-    if (found === undefined || segment >= this.#segments.length - 1)
+    const target = this.#segments[segment];
+    if (target === undefined || segment >= this.#segments.length - 1)
       throw corrupt(this.#options.directory, 0, `segment ${segment} is not sealed`);
-    await found.handle.truncate(0);
+    await target.handle.truncate(0);
   }
 
   async close(): Promise<void> {
@@ -296,7 +296,7 @@ export class FileRecordLog implements RecordLog {
     if (this.#buffered > 0 || this.#next.number !== this.#segments.length) return;
     this.#segments.push(this.#next);
     this.#next = undefined;
-    this.#isToBeSealed = false;
+    this.#isSealRequested = false;
     this.#offset = 0;
     this.#bufferedFrom = 0;
   }
@@ -314,14 +314,14 @@ export class FileRecordLog implements RecordLog {
 }
 
 /**
- * Writes bytes again to make sure that they are durable. They may come from the page cache alone: the previous process
- * may have ended before it synced them, or after a failed sync, which leaves the pages marked as clean.
+ * Writes bytes again to ensure that they are durable. They may exist only in the page cache: the previous process may
+ * have ended before it synced them, or after a failed sync, which leaves the pages marked as clean.
  */
 async function rewrite(segment: Segment, start: number, end: number): Promise<void> {
-  for (let at = start; at < end; at += scanChunkBytes) {
-    const chunk = Buffer.allocUnsafe(Math.min(scanChunkBytes, end - at));
-    await readFully(segment, chunk, at);
-    await writeWhole(segment.handle, [chunk], at);
+  for (let offset = start; offset < end; offset += scanChunkBytes) {
+    const chunk = Buffer.allocUnsafe(Math.min(scanChunkBytes, end - offset));
+    await readFully(segment, chunk, offset);
+    await writeWhole(segment.handle, [chunk], offset);
   }
   await segment.handle.datasync();
 }
@@ -332,27 +332,27 @@ async function* scanSegment(
   end: number,
 ): AsyncGenerator<LogRecord> {
   let chunk: Buffer = Buffer.alloc(0);
-  let chunkAt = start;
-  const need = async (offset: number, length: number): Promise<Buffer> => {
+  let chunkOffset = start;
+  const readBytes = async (offset: number, length: number): Promise<Buffer> => {
     if (offset + length > end) throw corrupt(segment.path, offset, "a record is cut short");
-    if (offset < chunkAt || offset + length > chunkAt + chunk.length) {
+    if (offset < chunkOffset || offset + length > chunkOffset + chunk.length) {
       chunk = Buffer.allocUnsafe(Math.min(Math.max(length, scanChunkBytes), end - offset));
-      chunkAt = offset;
+      chunkOffset = offset;
       await readFully(segment, chunk, offset);
     }
-    return chunk.subarray(offset - chunkAt, offset - chunkAt + length);
+    return chunk.subarray(offset - chunkOffset, offset - chunkOffset + length);
   };
   let offset = start;
   while (offset < end) {
-    const head = Buffer.from(await need(offset, headBytes));
+    const head = Buffer.from(await readBytes(offset, headBytes));
     const length = head.readUInt32BE(0);
     if (length > recordBytesMax) throw corrupt(segment.path, offset, "an impossible length");
-    const bytes = await need(offset + headBytes, length);
+    const bytes = await readBytes(offset + headBytes, length);
     yield checked(segment, { head, bytes: Buffer.from(bytes), offset });
     offset += headBytes + length;
   }
 }
 
-function messageOf(error: unknown): string {
+function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

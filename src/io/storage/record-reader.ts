@@ -4,27 +4,27 @@ import { type LogRecord, type OpenFile, type Position, StorageError } from "../p
 /** Bytes before each record: length u32, type u8, CRC-32 of type and bytes u32, all big-endian. */
 export const headBytes = 9;
 
-/** An open file of a log. */
+/** An open segment file of a record log. */
 export interface Segment {
   readonly number: number;
   readonly path: string;
   readonly handle: OpenFile;
 }
 
-/** Reads single records of a log. It reads ahead, for requests of the records that follow. */
+/** Reads single records of a log. It reads ahead, in case the following records are requested next. */
 export class RecordReader {
-  /** Bound: the list of `record-log.ts`. */
+  /** Bound: this is the log's own list of segments; see `record-log.ts`. */
   readonly #segments: readonly Segment[];
-  readonly #readAlong: number;
+  readonly #readAheadBytes: number;
   /** Segment and offset of the bytes in `#window`. */
   #segment: Segment | undefined;
-  #at = 0;
+  #windowOffset = 0;
   #window: Buffer = Buffer.alloc(0);
 
-  /** `readAlong`: least bytes per disk access, as far as the file has them. */
-  constructor(segments: readonly Segment[], readAlong: number) {
+  /** `readAheadBytes` is the minimum size of a disk read, unless the file ends earlier. */
+  constructor(segments: readonly Segment[], readAheadBytes: number) {
     this.#segments = segments;
-    this.#readAlong = readAlong;
+    this.#readAheadBytes = readAheadBytes;
   }
 
   /** Reads the record at a position. Throws STORAGE_LOG_CORRUPT, which names file and offset. */
@@ -33,7 +33,7 @@ export class RecordReader {
     if (segment === undefined)
       throw corrupt(`segment ${position.segment}`, position.offset, "the segment does not exist");
     if (this.#has(segment, position.offset, headBytes)) {
-      // A record that was read ahead while it was being written is incomplete. Then it is read again.
+      // A record that was read ahead while it was being written is incomplete, and is read again.
       const record = await this.#record(segment, position.offset).catch(() => undefined);
       if (record !== undefined) return record;
     }
@@ -47,26 +47,28 @@ export class RecordReader {
     return checked(segment, { head, bytes, offset });
   }
 
-  #has(segment: Segment, at: number, length: number): boolean {
+  #has(segment: Segment, offset: number, length: number): boolean {
     return (
-      segment === this.#segment && at >= this.#at && at + length <= this.#at + this.#window.length
+      segment === this.#segment &&
+      offset >= this.#windowOffset &&
+      offset + length <= this.#windowOffset + this.#window.length
     );
   }
 
-  async #bytes(segment: Segment, at: number, length: number): Promise<Buffer> {
-    if (!this.#has(segment, at, length)) await this.#fill(segment, at, length);
-    return this.#window.subarray(at - this.#at, at - this.#at + length);
+  async #bytes(segment: Segment, offset: number, length: number): Promise<Buffer> {
+    if (!this.#has(segment, offset, length)) await this.#fill(segment, offset, length);
+    return this.#window.subarray(offset - this.#windowOffset, offset - this.#windowOffset + length);
   }
 
-  async #fill(segment: Segment, at: number, length: number): Promise<void> {
+  async #fill(segment: Segment, offset: number, length: number): Promise<void> {
     // A damaged length must not cause a huge allocation.
-    if (length > this.#readAlong && length > (await segment.handle.stat()).size - at)
-      throw corrupt(segment.path, at, "the record is longer than the file");
-    const window = Buffer.allocUnsafe(Math.max(length, this.#readAlong));
-    const { bytesRead } = await segment.handle.read(window, 0, window.length, at);
-    if (bytesRead < length) throw corrupt(segment.path, at, "the file ends too early");
+    if (length > this.#readAheadBytes && length > (await segment.handle.stat()).size - offset)
+      throw corrupt(segment.path, offset, "the record is longer than the file");
+    const window = Buffer.allocUnsafe(Math.max(length, this.#readAheadBytes));
+    const { bytesRead } = await segment.handle.read(window, 0, window.length, offset);
+    if (bytesRead < length) throw corrupt(segment.path, offset, "the file ends too early");
     this.#segment = segment;
-    this.#at = at;
+    this.#windowOffset = offset;
     this.#window = window.subarray(0, bytesRead);
   }
 }
@@ -92,12 +94,12 @@ export function checked(
 }
 
 /** Fills a buffer with the bytes of a segment from `at` on. Throws STORAGE_LOG_CORRUPT if the file ends before. */
-export async function readFully(segment: Segment, into: Buffer, at: number): Promise<void> {
-  const { bytesRead } = await segment.handle.read(into, 0, into.length, at);
-  if (bytesRead !== into.length) throw corrupt(segment.path, at, "the file ends too early");
+export async function readFully(segment: Segment, into: Buffer, offset: number): Promise<void> {
+  const { bytesRead } = await segment.handle.read(into, 0, into.length, offset);
+  if (bytesRead !== into.length) throw corrupt(segment.path, offset, "the file ends too early");
 }
 
 /** The error for a damaged log: STORAGE_LOG_CORRUPT. */
-export function corrupt(path: string, offset: number, why: string): StorageError {
-  return new StorageError("STORAGE_LOG_CORRUPT", `${path} is damaged at byte ${offset}: ${why}`);
+export function corrupt(path: string, offset: number, reason: string): StorageError {
+  return new StorageError("STORAGE_LOG_CORRUPT", `${path} is damaged at byte ${offset}: ${reason}`);
 }

@@ -12,9 +12,9 @@ interface S3Options {
   readonly endpoint: string;
   readonly bucket: string;
   readonly region: string;
-  /** Start of all names, so that several hosts can share a bucket. */
+  /** Prefix of all object names, so that several hosts can share a bucket. */
   readonly prefix: string;
-  /** Returns the credentials of the moment. Temporary ones change. */
+  /** Returns the current credentials. Temporary ones change over time. */
   readonly keys: () => Promise<S3Keys>;
 }
 
@@ -23,67 +23,71 @@ const partBytes = 8 * 1024 * 1024;
 /** S3 allows 10,000 parts (Amazon S3, multipart upload limits). Longer files have larger parts. */
 const partsMax = 9000;
 /** Attempts per request. */
-const attempts = 5;
-/** Half of the longest pause after the first attempt, milliseconds. It doubles with every attempt. */
-const pauseMs = 200;
-const listedAtOnce = 1000;
+const attemptsMax = 5;
+/** Base of the exponential backoff, milliseconds. After attempt n, the delay is random up to this times 2^n. */
+const backoffBaseMs = 200;
+const pageSize = 1000;
 /** Longest page of a listing. A key has at most 1024 bytes, and XML may take six for each. */
 const documentBytesMax = 16 * 1024 * 1024;
 /** HTTP status codes of transient errors. */
-const passing: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
+const transientStatuses: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
 
 /** Opens a bucket of any service that is compatible with S3. */
 export function openS3Bucket(options: S3Options): Bucket {
   const { endpoint, bucket, region } = options;
-  const prefix = asInUrl(options.prefix);
+  const prefix = normalisePrefix(options.prefix);
   const requests = new S3Requests(options.keys, region);
   const send: typeof fetch = async (input, init) =>
-    checked(await requests.fetch(input, init), String(input), init?.method);
-  const client = clientOf(options, send);
-  const keyOf = (name: string): string => `${prefix}${name}`;
-  const where = `${endpoint}/${bucket}`;
-  const pageOf = (query: PageQuery): Promise<Page> => onePage(options, send, query);
+    rejectFalseSuccess(await requests.fetch(input, init), String(input), init?.method);
+  const client = createClient(options, send);
+  const objectKey = (name: string): string => `${prefix}${name}`;
+  const address = `${endpoint}/${bucket}`;
+  const fetchPage = (query: PageQuery): Promise<Page> => requestPage(options, send, query);
   return {
-    where,
+    where: address,
     close: () => requests.close(),
     put: async (name, { path, bytes }) => {
-      await again(requests, where, async () => {
+      await withRetries(requests, address, async () => {
         const isLong = bytes > partBytes * partsMax;
-        const by = isLong ? clientOf(options, send, Math.ceil(bytes / partsMax)) : client;
-        const { status } = await by.putAnyObject(
-          keyOf(name),
+        const uploader = isLong ? createClient(options, send, Math.ceil(bytes / partsMax)) : client;
+        const { status } = await uploader.putAnyObject(
+          objectKey(name),
           await openAsBlob(path),
           "application/octet-stream",
         );
-        if (status !== 200) throw new BucketError(where, `HTTP ${status}`);
+        if (status !== 200) throw new BucketError(address, `HTTP ${status}`);
       });
-      // A proxy may answer 200 with a login page. The local bytes are freed afterwards, so what counts is what is there.
-      const stored = await again(requests, where, () => client.getContentLength(keyOf(name)));
-      if (stored !== bytes) throw new BucketError(where, `it has ${stored} bytes of ${name}`);
+      // A proxy may respond with 200 and a login page. The local bytes are evicted afterwards, so the stored size is
+      // checked.
+      const stored = await withRetries(requests, address, () =>
+        client.getContentLength(objectKey(name)),
+      );
+      if (stored !== bytes) throw new BucketError(address, `it has ${stored} bytes of ${name}`);
     },
     get: (name, start, end) =>
-      again(requests, where, async () => {
-        const bytes = await read(client, keyOf(name), [start, end]);
-        if (bytes === undefined) await confirmMissing(keyOf(name), where, pageOf);
+      withRetries(requests, address, async () => {
+        const bytes = await readRange(client, objectKey(name), [start, end]);
+        if (bytes === undefined) await confirmMissing(objectKey(name), address, fetchPage);
         return bytes;
       }),
     list: async function* () {
-      const pageFrom = (from: string | undefined): Promise<Page> =>
-        again(requests, where, () => pageOf({ prefix, count: listedAtOnce, from }));
-      for await (const { key, bytes } of listObjects(where, pageFrom))
+      const fetchListPage = (from: string | undefined): Promise<Page> =>
+        withRetries(requests, address, () => fetchPage({ prefix, count: pageSize, from }));
+      for await (const { key, bytes } of listObjects(address, fetchListPage))
         yield { name: key.slice(prefix.length), bytes };
     },
     remove: (name) =>
-      again(requests, where, async () => {
-        await client.deleteObject(keyOf(name)).catch((error: unknown) => {
-          // Some services say so of an object that is gone, as after a lost answer (Google, "DELETE Object").
+      withRetries(requests, address, async () => {
+        await client.deleteObject(objectKey(name)).catch((error: unknown) => {
+          // Some services return this error if the object is already deleted, as after a lost response (Google, "DELETE
+          // Object").
           if (!isMissing(error)) throw error;
         });
       }),
   };
 }
 
-function clientOf(
+function createClient(
   { endpoint, bucket, region }: S3Options,
   send: typeof fetch,
   minPartSize = partBytes,
@@ -99,30 +103,32 @@ function clientOf(
   });
 }
 
-async function read(
+async function readRange(
   client: S3mini,
   key: string,
   [start, end]: readonly [number, number],
 ): Promise<Uint8Array | undefined> {
   try {
-    const answer = await client.getObjectRaw(key, false, start, end);
-    return new Uint8Array(await answer.arrayBuffer());
+    const response = await client.getObjectRaw(key, false, start, end);
+    return new Uint8Array(await response.arrayBuffer());
   } catch (error) {
     if (!isMissing(error)) throw error;
     return undefined;
   }
 }
 
-/** Some services report an object as missing while its disks are away. The listing is a second witness. */
+/** Some services report an object as missing while its disks are offline, so this checks the listing too. */
 async function confirmMissing(
   key: string,
-  where: string,
-  pageOf: (query: PageQuery) => Promise<Page>,
+  address: string,
+  fetchPage: (query: PageQuery) => Promise<Page>,
 ): Promise<void> {
-  const first = await listObjects(where, (from) => pageOf({ prefix: key, count: 1, from })).next();
+  const first = await listObjects(address, (from) =>
+    fetchPage({ prefix: key, count: 1, from }),
+  ).next();
   if (first.done || first.value.key !== key) return;
-  const why = `it lists ${key}, but does not find it; if that lasts, delete the object`;
-  throw new CodedError("BUCKET_FAILED", why);
+  const message = `it lists ${key}, but does not find it; if that lasts, delete the object`;
+  throw new CodedError("BUCKET_FAILED", message);
 }
 
 interface PageQuery {
@@ -136,46 +142,54 @@ interface PageQuery {
  * Requests one page of a listing. The library follows continuation tokens by itself, without a bound, until it has `count`
  * objects. So its second request gets an empty last page, and the token of that request goes to the caller.
  */
-async function onePage(options: S3Options, send: typeof fetch, query: PageQuery): Promise<Page> {
+async function requestPage(
+  options: S3Options,
+  send: typeof fetch,
+  query: PageQuery,
+): Promise<Page> {
   let sent = 0;
-  let heldToken: string | undefined;
-  const client = clientOf(options, async (input, init) => {
+  let interceptedToken: string | undefined;
+  const client = createClient(options, async (input, init) => {
     if (sent++ === 0) return send(input, init);
-    heldToken = new URL(String(input)).searchParams.get("continuation-token") ?? undefined;
+    interceptedToken = new URL(String(input)).searchParams.get("continuation-token") ?? undefined;
     return new Response("<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>");
   });
   const page = await client.listObjectsPaged("/", query.prefix, query.count, query.from);
-  if (page === null || page === undefined) throw new NoBucket();
+  if (page === null || page === undefined) throw new NoBucketError();
   return {
     objects: (page.objects ?? []).map(({ Key, Size }) => ({ key: Key, bytes: Number(Size) })),
-    nextToken: heldToken ?? (page.nextContinuationToken || undefined),
+    nextToken: interceptedToken ?? (page.nextContinuationToken || undefined),
   };
 }
 
-/** Returns a prefix as objects get it. Their URLs lose slashes at the start and `./`; the query of a list does not. */
-function asInUrl(prefix: string): string {
+/** Normalises a prefix as object URLs do. They lose leading slashes and `./`; the query of a listing does not. */
+function normalisePrefix(prefix: string): string {
   return prefix.replace(/^\/+/, "").replaceAll(/(?<=^|\/)\.\//g, "");
 }
 
 /**
- * Refuses a success that is none. The login page of a proxy would count as an empty list, and the end of an upload in parts
- * may have an error in its body (Amazon S3, CompleteMultipartUpload).
+ * Rejects a response that only looks successful. The login page of a proxy would count as an empty listing, and the
+ * completion of a multipart upload may have an error in its body (Amazon S3, CompleteMultipartUpload).
  */
-async function checked(answer: Response, url: string, method = "GET"): Promise<Response> {
+async function rejectFalseSuccess(
+  response: Response,
+  url: string,
+  method = "GET",
+): Promise<Response> {
   const isList = /[?&]list-type=2/.test(url);
-  if (!answer.ok || !(isList || isCompletion(method, url))) return answer;
-  const text = await textOf(answer);
-  if (isList && !isWholeList(text))
+  if (!response.ok || !(isList || isCompletion(method, url))) return response;
+  const text = await readText(response);
+  if (isList && !isValidListing(text))
     throw new CodedError("BUCKET_FAILED", "the answer is no list of objects");
   if (!isList && !/<CompleteMultipartUploadResult[\s>]/.test(text))
     throw new CodedError(
       "BUCKET_FAILED",
-      `it did not join the parts: ${codeIn(text) ?? "no answer"}`,
+      `it did not join the parts: ${parseErrorCode(text) ?? "no answer"}`,
     );
-  return new Response(text, answer);
+  return new Response(text, response);
 }
 
-async function textOf({ body }: Response): Promise<string> {
+async function readText({ body }: Response): Promise<string> {
   const pieces: Uint8Array[] = [];
   let bytes = 0;
   for await (const piece of body ?? []) {
@@ -187,37 +201,44 @@ async function textOf({ body }: Response): Promise<string> {
   return new TextDecoder().decode(Buffer.concat(pieces));
 }
 
-function isWholeList(text: string): boolean {
+function isValidListing(text: string): boolean {
   const isContinued = /<NextContinuationToken>[^<]/.test(text);
   return /<ListBucketResult[\s>]/.test(text) && /<IsTruncated>true/.test(text) === isContinued;
 }
 
-class NoBucket extends Error {
+class NoBucketError extends Error {
   override toString(): string {
     return "the bucket does not exist; create it first";
   }
 }
 
-/** Whether an object is missing. Any other 404, such as that of a bucket that is not mounted yet, does not say so. */
+/**
+ * Whether an object is missing. Any other 404, such as one for a bucket that is not mounted yet, does not prove that.
+ */
 function isMissing(error: unknown): boolean {
   if (!(error instanceof S3ServiceError)) return false;
-  return codeIn(error.body) === "NoSuchKey";
+  return parseErrorCode(error.body) === "NoSuchKey";
 }
 
-function codeIn(body: string | undefined): string | undefined {
+function parseErrorCode(body: string | undefined): string | undefined {
   return /<Code>(\w+)<\/Code>/.exec(body ?? "")?.[1];
 }
 
-/** Whether a later attempt may succeed. Amazon reports an upload that stalled as a mistake of the client. */
-function mayPass(error: unknown): boolean {
-  if (!(error instanceof S3ServiceError)) return !(error instanceof NoBucket);
-  return passing.includes(error.status) || codeIn(error.body) === "RequestTimeout";
+/** Whether a later attempt may succeed. Amazon reports a stalled upload as a client error. */
+function isTransient(error: unknown): boolean {
+  if (!(error instanceof S3ServiceError)) return !(error instanceof NoBucketError);
+  return (
+    transientStatuses.includes(error.status) || parseErrorCode(error.body) === "RequestTimeout"
+  );
 }
 
-/** Retries transient errors after random pauses, so that hosts that failed together spread out. Throws BucketError. */
-async function again<T>(
+/**
+ * Retries transient errors with jittered exponential backoff, so that hosts that failed together spread out. Throws
+ * BucketError.
+ */
+async function withRetries<T>(
   requests: Pick<S3Requests, "isClosed">,
-  where: string,
+  address: string,
   work: () => Promise<T>,
 ): Promise<T> {
   for (let attempt = 1; ; attempt++) {
@@ -225,9 +246,9 @@ async function again<T>(
       return await work();
     } catch (error) {
       if (error instanceof EndlessListingError) throw error;
-      if (!mayPass(error) || attempt === attempts || requests.isClosed)
-        throw new BucketError(where, String(error), error);
-      await sleep(Math.random() * pauseMs * 2 ** attempt);
+      if (!isTransient(error) || attempt === attemptsMax || requests.isClosed)
+        throw new BucketError(address, String(error), error);
+      await sleep(Math.random() * backoffBaseMs * 2 ** attempt);
     }
   }
 }

@@ -1,11 +1,11 @@
 import { createHash } from "node:crypto";
 import { BucketError } from "../ports/index.ts";
 
-/** Pages of one listing. Full pages hold 100 million objects. */
+/** Most pages of one listing. That many full pages hold 100 million objects. */
 const pagesMax = 100_000;
-/** Consecutive empty pages. A service may send some while it skips deleted objects. */
+/** Most consecutive empty pages. A service may send some while it skips deleted objects. */
 const emptyPagesMax = 1000;
-/** Pages that end with the same key as an earlier one. */
+/** Most pages that end with the same key as an earlier one. */
 const repeatedPagesMax = 8;
 
 /** One response to a request for a listing. */
@@ -17,35 +17,35 @@ export interface Page {
 
 /** A listing makes no progress. Another attempt would not end either. */
 export class EndlessListingError extends BucketError {
-  constructor(where: string, problem: string) {
+  constructor(address: string, problem: string) {
     super(
-      where,
+      address,
       `the listing of objects does not end: ${problem}; check that the service, and any proxy before it, supports continuation-token in ListObjectsV2`,
     );
   }
 }
 
-/** Yields the objects of all pages. Throws {@link EndlessListingError}, and the errors of `pageFrom`. */
+/** Yields the objects of all pages. Throws {@link EndlessListingError}, and the errors of `fetchPage`. */
 export async function* listObjects(
-  where: string,
-  pageFrom: (token: string | undefined) => Promise<Page>,
+  address: string,
+  fetchPage: (token: string | undefined) => Promise<Page>,
 ): AsyncGenerator<Page["objects"][number], void> {
-  const progress = new Progress();
+  const progress = new ListingProgress();
   for (let token: string | undefined; ; ) {
-    const { objects, nextToken }: Page = await pageFrom(token);
+    const { objects, nextToken }: Page = await fetchPage(token);
     yield* objects;
     if (nextToken === undefined) return;
     const problem = progress.problemWith(objects.at(-1)?.key, nextToken);
-    if (problem !== undefined) throw new EndlessListingError(where, problem);
+    if (problem !== undefined) throw new EndlessListingError(address, problem);
     token = nextToken;
   }
 }
 
 /** Watches the progress of a listing. It does not rely on sorted keys, which not every service returns. */
-class Progress {
+class ListingProgress {
   /**
-   * Hashes, because the service chooses the length of tokens and keys. Bound: one hash per page, `pagesMax` (100 000)
-   * per listing.
+   * Stores hashes, because the service chooses the length of tokens and keys. Bound: one hash per page, `pagesMax` (100
+   * 000) per listing.
    */
   readonly #tokens = new Set<string>();
   /** Bound: one hash per page, `pagesMax` (100 000) per listing. */
@@ -53,7 +53,7 @@ class Progress {
   #emptyPages = 0;
   #repeatedPages = 0;
 
-  /** Takes a page that announces another one. Returns why the listing must end, if it must. */
+  /** Checks a page that announces another one. Returns why the listing must end, if it must. */
   problemWith(lastKey: string | undefined, nextToken: string): string | undefined {
     if (!addNew(this.#tokens, nextToken)) return "it repeats a continuation token";
     if (this.#tokens.size >= pagesMax) return `it has more than ${pagesMax} pages`;

@@ -9,21 +9,24 @@ export interface S3Keys {
   readonly sessionToken?: string | undefined;
 }
 
-/** Time-out of one request without its content, milliseconds. */
+/** Timeout of one request, excluding the time to transfer its content, milliseconds. */
 const timeoutMs = 60_000;
-/** Time within which the answer to a read must begin, milliseconds. A client of the host is waiting. */
+/**
+ * Time within which the response to a read must begin, milliseconds. It is short because a client of the host is
+ * waiting.
+ */
 const readTimeoutMs = 15_000;
-/** Time that a service has to join the parts of a file, milliseconds. It may take minutes (Amazon S3). */
+/** Timeout for completing a multipart upload, milliseconds. It may take minutes (Amazon S3). */
 const completionMs = 20 * 60_000;
-/** Slowest rate at which content may travel, bytes per millisecond. Several parts share a line. */
-const leastBytesPerMs = 8;
+/** Minimum transfer rate, bytes per millisecond. It is low because several parts share the link. */
+const bytesPerMsMin = 8;
 
-/** A new bucket may answer with the address of its region (Amazon S3, "Making requests", redirects). */
+/** A new bucket may redirect to the endpoint of its region (Amazon S3, "Making requests", redirects). */
 const redirectsMax = 3;
 
 /** Signs and sends requests to a bucket. Aborts those that take too long, and all of them when it is closed. */
 export class S3Requests {
-  /** Bound: the requests of the last minutes: each until its time-out, which grows with its content. */
+  /** Bound: the requests of the last minutes. Each stays until its timeout, which grows with its content. */
   readonly #running = new Set<AbortController>();
   readonly #keys: () => Promise<S3Keys>;
   readonly #region: string;
@@ -35,34 +38,37 @@ export class S3Requests {
   }
 
   /**
-   * Sends a request. The signature covers the SHA-256 of the content, so the service refuses bytes that were damaged on
-   * the way (Amazon S3, "Authenticating Requests: Using the Authorization Header").
+   * Sends a request. The signature covers the SHA-256 of the content, so the service rejects bytes that were damaged in
+   * transit (Amazon S3, "Authenticating Requests: Using the Authorization Header").
    */
   readonly fetch: typeof fetch = async (input, init = {}) => {
     const { method = "GET" } = init;
     const headers = new Headers(init.headers);
-    const content = await bytesOf(init.body);
+    const content = await readBody(init.body);
     headers.set("x-amz-content-sha256", createHash("sha256").update(content).digest("hex"));
     const body = content.length === 0 ? null : content;
     let url = String(input);
-    const travelMs = Math.ceil((content.length + askedBytes(headers)) / leastBytesPerMs);
-    const running = this.#controller(
-      isCompletion(method, url) ? completionMs : timeoutMs + travelMs,
+    const transferMs = Math.ceil((content.length + rangeBytes(headers)) / bytesPerMsMin);
+    const controller = this.#createController(
+      isCompletion(method, url) ? completionMs : timeoutMs + transferMs,
     );
     for (let redirects = 0; ; redirects++) {
       const signed = await this.#signed({ method, url, headers });
-      // Proxies that would compress leave the length out. They also change this header, so it is not signed.
+      // Compressing proxies omit the content length. They also change this header, so it is not signed.
       if (method === "HEAD") signed.headers.set("accept-encoding", "identity");
-      const how = { ...init, method, headers: signed.headers, signal: running.signal, body };
-      const silent = headers.has("range") ? abortAfter(running, readTimeoutMs) : undefined;
-      const answer = await fetch(signed.url, { ...how, redirect: "manual" }).finally(() =>
-        clearTimeout(silent),
+      const options = { ...init, method, headers: signed.headers, signal: controller.signal, body };
+      const firstByteTimer = headers.has("range")
+        ? abortAfter(controller, readTimeoutMs)
+        : undefined;
+      const response = await fetch(signed.url, { ...options, redirect: "manual" }).finally(() =>
+        clearTimeout(firstByteTimer),
       );
-      const next = answer.headers.get("location");
+      const location = response.headers.get("location");
       // A signature is for one host, so each request needs its own.
-      if (answer.status !== 307 || next === null || redirects === redirectsMax) return answer;
-      await answer.body?.cancel();
-      url = new URL(next, url).href;
+      if (response.status !== 307 || location === null || redirects === redirectsMax)
+        return response;
+      await response.body?.cancel();
+      url = new URL(location, url).href;
     }
   };
 
@@ -73,13 +79,16 @@ export class S3Requests {
   }): Promise<{ readonly url: URL; readonly headers: Headers }> {
     const { accessKey, secretKey, sessionToken } = await this.#keys();
     return new AwsV4Signer({
-      ...{ ...request, service: "s3", region: this.#region },
-      ...{ accessKeyId: accessKey, secretAccessKey: secretKey },
+      ...request,
+      service: "s3",
+      region: this.#region,
+      accessKeyId: accessKey,
+      secretAccessKey: secretKey,
       ...(sessionToken === undefined ? {} : { sessionToken }),
     }).sign();
   }
 
-  #controller(ms: number): AbortController {
+  #createController(ms: number): AbortController {
     const controller = new AbortController();
     if (this.isClosed) controller.abort();
     this.#running.add(controller);
@@ -94,23 +103,23 @@ export class S3Requests {
   }
 }
 
-/** Whether a request ends an upload in parts. */
+/** Whether a request completes a multipart upload. */
 export function isCompletion(method: string, url: string): boolean {
   return method === "POST" && /[?&]uploadId=/.test(url);
 }
 
 function abortAfter(controller: AbortController, ms: number): NodeJS.Timeout {
-  const end = (): void =>
+  const abort = (): void =>
     controller.abort(new CodedError("TOO_SLOW", `no answer within ${ms / 1000} s`));
-  return setTimeout(end, ms).unref();
+  return setTimeout(abort, ms).unref();
 }
 
-async function bytesOf(body: RequestInit["body"]): Promise<Uint8Array<ArrayBuffer>> {
+async function readBody(body: RequestInit["body"]): Promise<Uint8Array<ArrayBuffer>> {
   return new Uint8Array(await new Response(body ?? null).arrayBuffer());
 }
 
-/** Returns the length of the range that a request asks for. */
-function askedBytes(headers: Headers): number {
+/** Returns the length of a request's byte range. */
+function rangeBytes(headers: Headers): number {
   const [, start, end] = /^bytes=(\d+)-(\d+)$/.exec(headers.get("range") ?? "") ?? [];
   return start === undefined || end === undefined ? 0 : Number(end) - Number(start) + 1;
 }

@@ -4,7 +4,7 @@ import { open, type RootDatabase } from "lmdb";
 /** An LMDB database. Each stored value begins with a checksum. */
 export type StateDatabase = RootDatabase<Buffer, string>;
 
-/** Entries for the thread that writes them. */
+/** A message with entries for the worker thread that writes them. */
 export interface EntryBatch {
   readonly keys: readonly string[];
   /** Length of each value in bytes; `undefined` removes the key. */
@@ -23,10 +23,10 @@ export function openDatabase(directory: string): StateDatabase {
   });
 }
 
-const checkBytes = 4;
+const checksumBytes = 4;
 
 /** CRC-32 of key and value. It protects against bit rot, not against forgery. */
-function check(key: string, value: Uint8Array): number {
+function entryChecksum(key: string, value: Uint8Array): number {
   return crc32(value, crc32(key));
 }
 
@@ -37,15 +37,16 @@ export function putEntry(
   value: Uint8Array | undefined,
 ): void {
   if (value === undefined) return void database.remove(key);
-  const bytes = Buffer.allocUnsafe(checkBytes + value.length);
-  bytes.writeUInt32BE(check(key, value), 0);
-  bytes.set(value, checkBytes);
+  const bytes = Buffer.allocUnsafe(checksumBytes + value.length);
+  bytes.writeUInt32BE(entryChecksum(key, value), 0);
+  bytes.set(value, checksumBytes);
   void database.put(key, bytes);
 }
 
 /** Returns the value of a stored entry; `undefined` if its checksum is wrong. */
 export function checkedValue(key: string, stored: Buffer): Buffer | undefined {
-  const value = stored.subarray(checkBytes);
-  const isTrue = stored.length >= checkBytes && stored.readUInt32BE(0) === check(key, value);
-  return isTrue ? value : undefined;
+  const value = stored.subarray(checksumBytes);
+  const isValid =
+    stored.length >= checksumBytes && stored.readUInt32BE(0) === entryChecksum(key, value);
+  return isValid ? value : undefined;
 }

@@ -12,12 +12,12 @@ import { WritingThread } from "./state-thread.ts";
 
 type Entries = Overlay<StateValue>;
 
-function bytesOf(value: StateValue): Uint8Array | undefined {
+function resolveValue(value: StateValue): Uint8Array | undefined {
   return typeof value === "function" ? value() : value;
 }
 
-function* valuesOf(entries: Entries): Iterable<readonly [string, Uint8Array | undefined]> {
-  for (const [key, value] of entries.entries()) yield [key, bytesOf(value)];
+function* resolveEntries(entries: Entries): Iterable<readonly [string, Uint8Array | undefined]> {
+  for (const [key, value] of entries.entries()) yield [key, resolveValue(value)];
 }
 
 /** Opens the state store in a directory, or creates it. Throws STORAGE_STATE_CORRUPT. */
@@ -35,37 +35,40 @@ export async function openStateStore(directory: string): Promise<LmdbStateStore>
   }
 }
 
-/** Most entries that the main thread writes in one transaction (about 15 ms). A separate thread writes larger ones. */
+/**
+ * Most entries that the main thread writes in one transaction (about 15 ms). A worker thread writes larger
+ * transactions.
+ */
 const inlineMax = 4096;
 /**
- * Commits of more than `entries` that follow one another form a run. The main thread writes the `first` ones. If the run
- * goes on, the other thread is worth starting.
+ * Consecutive commits of more than `entries` entries form a burst. The main thread writes the `first` commits. If the
+ * burst continues, starting the worker thread pays off.
  */
-const run = { entries: 512, first: 2 };
-/** Time until waiting entries are committed, milliseconds. */
-const waitingMs = 1000;
+const burst = { entries: 512, first: 2 };
+/** Delay until pending entries are committed, milliseconds. */
+const commitDelayMs = 1000;
 
 /**
- * A state store in LMDB. Written entries are visible at once, and reach LMDB up to a second later, many in one
- * transaction: a transaction costs more than most writes, and after a crash the log restores the state. A separate
- * thread commits what would block the event loop. Until then these entries are read from memory.
+ * A state store in LMDB. Written entries are visible immediately, and reach LMDB up to a second later, many in one
+ * transaction: a transaction costs more than most writes, and after a crash the write-ahead log restores the state. A
+ * worker thread runs the commits that would block the event loop. Uncommitted entries are read from memory.
  */
 export class LmdbStateStore implements StateStore {
   readonly #directory: string;
   readonly #database: StateDatabase;
   readonly #writer: WritingThread;
   /**
-   * Entries for the next transaction. Bound: `inlineMax` (4096) entries or one second; while a thread writes, whatever
-   * is executed meanwhile.
+   * Entries for the next transaction. Bound: `inlineMax` (4096) entries or one second; while the worker thread commits,
+   * whatever is executed in the meantime.
    */
-  #waiting: Entries = new Overlay();
-  /** Entries that a thread is committing. Bound: the batch that a thread writes; emptied once it is durable. */
-  #written: Entries = new Overlay();
-  #thread: Promise<void> | undefined;
+  #pending: Entries = new Overlay();
+  /** Entries that the worker thread is committing. Bound: one transaction; emptied once it is durable. */
+  #committing: Entries = new Overlay();
+  #threadCommit: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #failure: StorageError | undefined;
-  /** Commits in a row that had more than `run.entries`. */
-  #inRun = 0;
+  /** Consecutive commits that had more than `burst.entries` entries. */
+  #burstLength = 0;
 
   constructor(directory: string, database: StateDatabase) {
     this.#directory = directory;
@@ -74,75 +77,80 @@ export class LmdbStateStore implements StateStore {
   }
 
   get(key: string): Uint8Array | undefined {
-    const unwritten = this.#waiting.layerWith(key) ?? this.#written.layerWith(key);
-    if (unwritten !== undefined) return bytesOf(unwritten.get(key));
+    const layer = this.#pending.layerWith(key) ?? this.#committing.layerWith(key);
+    if (layer !== undefined) return resolveValue(layer.get(key));
     const stored = this.#database.get(key);
-    return stored === undefined ? undefined : this.#checked(key, stored);
+    return stored === undefined ? undefined : this.#verify(key, stored);
   }
 
   write(...parts: readonly Iterable<readonly [string, StateValue]>[]): void {
     if (this.#failure !== undefined) throw this.#failure;
-    for (const entries of parts) this.#waiting.add(entries);
-    this.#commitInTime();
+    for (const entries of parts) this.#pending.add(entries);
+    this.#scheduleCommit();
   }
 
-  /** Commits many entries now, and few later: more may follow, and then they all go to the thread. */
-  #commitInTime(): void {
-    if (this.#waiting.size > inlineMax) this.#commit();
-    else if (this.#waiting.size > 0)
-      this.#timer ??= setTimeout(() => this.#commitLater(), waitingMs);
+  /**
+   * Commits a large set of entries now, and a small one later: more may follow, and then all go to the worker thread.
+   */
+  #scheduleCommit(): void {
+    if (this.#pending.size > inlineMax) this.#commit();
+    else if (this.#pending.size > 0)
+      this.#timer ??= setTimeout(() => this.#commitOnTimer(), commitDelayMs);
   }
 
-  /** Commits outside of a call. The next write throws a failure. */
-  #commitLater(): void {
+  /** Commits from the timer. A failure is thrown by the next write. */
+  #commitOnTimer(): void {
     try {
-      this.#commit(this.#inRun < run.first ? inlineMax : run.entries);
+      this.#commit(this.#burstLength < burst.first ? inlineMax : burst.entries);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
     }
   }
 
-  /** Commits all waiting entries in one transaction, unless a thread is committing. Then it follows afterwards. */
-  #commit(hereMax = inlineMax): void {
+  /**
+   * Commits all pending entries in one transaction. If the worker thread is committing, they follow when it is done.
+   */
+  #commit(inlineLimit = inlineMax): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    if (this.#thread !== undefined || this.#waiting.size === 0) return;
-    this.#inRun = this.#waiting.size > run.entries ? this.#inRun + 1 : 0;
-    if (this.#waiting.size > hereMax) this.#commitInThread();
+    if (this.#threadCommit !== undefined || this.#pending.size === 0) return;
+    this.#burstLength = this.#pending.size > burst.entries ? this.#burstLength + 1 : 0;
+    if (this.#pending.size > inlineLimit) this.#commitInThread();
     else this.#commitInline();
   }
 
   #commitInline(): void {
     try {
       this.#database.transactionSync(() => {
-        for (const [key, value] of valuesOf(this.#waiting)) putEntry(this.#database, key, value);
+        for (const [key, value] of resolveEntries(this.#pending))
+          putEntry(this.#database, key, value);
       });
-      this.#waiting.clear();
+      this.#pending.clear();
     } catch (error) {
-      throw this.#failed(error);
+      throw this.#recordFailure(error);
     }
   }
 
   #commitInThread(): void {
-    this.#written = this.#waiting;
-    this.#waiting = new Overlay();
-    this.#thread = this.#writer
-      .write(valuesOf(this.#written))
+    this.#committing = this.#pending;
+    this.#pending = new Overlay();
+    this.#threadCommit = this.#writer
+      .write(resolveEntries(this.#committing))
       .then(
         () => {
-          // Reads of this thread would go on in the state from before the commit.
+          // Otherwise the main thread would keep reading the state from before the commit.
           this.#database.resetReadTxn();
-          this.#written = new Overlay();
+          this.#committing = new Overlay();
         },
-        (error) => void this.#failed(error),
+        (error) => void this.#recordFailure(error),
       )
       .finally(() => {
-        this.#thread = undefined;
-        if (this.#failure === undefined) this.#commitInTime();
+        this.#threadCommit = undefined;
+        if (this.#failure === undefined) this.#scheduleCommit();
       });
   }
 
-  #failed(error: unknown): StorageError {
+  #recordFailure(error: unknown): StorageError {
     const reason = error instanceof Error ? error.message : String(error);
     this.#failure = new StorageError(
       "STORAGE_WRITE_FAILED",
@@ -159,50 +167,53 @@ export class LmdbStateStore implements StateStore {
     readonly limit?: number;
   }): Iterable<readonly [string, Uint8Array]> {
     const { limit = Number.POSITIVE_INFINITY } = range;
-    let given = 0;
+    let count = 0;
     for (const [key, value] of this.#merged(range)) {
-      if (given >= limit) return;
-      const bytes = bytesOf(value);
+      if (count >= limit) return;
+      const bytes = resolveValue(value);
       if (bytes === undefined) continue;
-      given++;
+      count++;
       yield [key, bytes];
     }
   }
 
   keys({ start, end }: { readonly start: string; readonly end: string }): readonly string[] {
     const keys = new Set(this.#database.getKeys({ start, end }));
-    for (const [key, value] of this.#unwritten({ start, end }))
-      if (bytesOf(value) === undefined) keys.delete(key);
+    for (const [key, value] of this.#uncommitted({ start, end }))
+      if (resolveValue(value) === undefined) keys.delete(key);
       else keys.add(key);
     return [...keys].sort();
   }
 
-  /** Merges stored and uncommitted entries in key order. The latter win; a removed key has the value `undefined`. */
+  /**
+   * Merges stored and uncommitted entries in key order. Uncommitted ones win; a removed key has the value `undefined`.
+   */
   *#merged(range: {
     readonly start: string;
     readonly end: string;
     readonly reverse?: boolean;
   }): Iterable<readonly [string, StateValue]> {
     const sign = range.reverse === true ? -1 : 1;
-    const fresh = this.#unwritten(range).sort(([a], [b]) => (a < b ? -sign : sign));
+    const uncommitted = this.#uncommitted(range).sort(([a], [b]) => (a < b ? -sign : sign));
     let next = 0;
     for (const entry of this.#stored(range)) {
       const [key] = entry;
-      for (; next < fresh.length; next++) {
-        const own = fresh[next];
-        if (own === undefined || own[0] === key || own[0] < key !== sign > 0) break;
-        yield own;
+      for (; next < uncommitted.length; next++) {
+        const candidate = uncommitted[next];
+        if (candidate === undefined || candidate[0] === key || candidate[0] < key !== sign > 0)
+          break;
+        yield candidate;
       }
-      if (fresh[next]?.[0] === key) continue;
+      if (uncommitted[next]?.[0] === key) continue;
       yield entry;
     }
-    yield* fresh.slice(next);
+    yield* uncommitted.slice(next);
   }
 
-  #unwritten({ start, end }: { start: string; end: string }): (readonly [string, StateValue])[] {
-    const found = this.#written.between(start, end);
-    for (const [key, value] of this.#waiting.between(start, end)) found.set(key, value);
-    return [...found];
+  #uncommitted({ start, end }: { start: string; end: string }): (readonly [string, StateValue])[] {
+    const entries = this.#committing.between(start, end);
+    for (const [key, value] of this.#pending.between(start, end)) entries.set(key, value);
+    return [...entries];
   }
 
   *#stored(range: {
@@ -217,7 +228,7 @@ export class LmdbStateStore implements StateStore {
     )) {
       if (key >= end && reverse) continue;
       if (key >= end || key < start) return;
-      yield [key, this.#checked(key, value)];
+      yield [key, this.#verify(key, value)];
     }
   }
 
@@ -230,11 +241,11 @@ export class LmdbStateStore implements StateStore {
     await this.#allCommitted();
     const transaction = this.#database.useReadTransaction();
     const database = this.#database;
-    const checked = (key: string, value: Buffer): Uint8Array => this.#checked(key, value);
+    const verify = (key: string, value: Buffer): Uint8Array => this.#verify(key, value);
     return {
       *range({ start, end }) {
         for (const { key, value } of database.getRange({ start, end, transaction }))
-          yield [key, checked(key, value)];
+          yield [key, verify(key, value)];
       },
       close: () => transaction.done(),
     };
@@ -243,10 +254,10 @@ export class LmdbStateStore implements StateStore {
   /** Resolves once everything written so far is committed to LMDB. Throws the failure if there was one. */
   async #allCommitted(): Promise<void> {
     do {
-      await this.#thread;
+      await this.#threadCommit;
       if (this.#failure !== undefined) throw this.#failure;
       this.#commit();
-    } while (this.#thread !== undefined);
+    } while (this.#threadCommit !== undefined);
   }
 
   async close(): Promise<void> {
@@ -259,7 +270,7 @@ export class LmdbStateStore implements StateStore {
     }
   }
 
-  #checked(key: string, stored: Buffer): Uint8Array {
+  #verify(key: string, stored: Buffer): Uint8Array {
     const value = checkedValue(key, stored);
     if (value !== undefined) return value;
     throw new StorageError(

@@ -6,40 +6,43 @@ import type { EntryBatch } from "./state-database.ts";
 type Entry = readonly [string, Uint8Array | undefined];
 
 /** Entries per message to the thread, which take a few milliseconds to pack. */
-const handedAtOnce = 1024;
-/** Large commits often follow one another, and to start a thread takes longer than to write one. Milliseconds. */
-const staysMs = 5000;
+const entriesPerMessage = 1024;
+/**
+ * Idle time before the thread exits, milliseconds. Large commits often come in series, and starting a thread takes
+ * longer than one commit.
+ */
+const defaultIdleMs = 5000;
 
-/** A thread that writes many entries in one transaction. It ends when it has nothing to do for a while. */
+/** A worker thread that writes many entries in one transaction. It exits after it has been idle for a while. */
 export class WritingThread {
   readonly #directory: string;
-  readonly #staysMs: number;
+  readonly #idleMs: number;
   #thread: Worker | undefined;
-  #leaving: NodeJS.Timeout | undefined;
+  #idleTimer: NodeJS.Timeout | undefined;
   #ended: Promise<void> = Promise.resolve();
 
-  constructor(directory: string, forMs: number = staysMs) {
+  constructor(directory: string, idleMs: number = defaultIdleMs) {
     this.#directory = directory;
-    this.#staysMs = forMs;
+    this.#idleMs = idleMs;
   }
 
   /** Writes entries in one transaction, and resolves when they are durable. Await it before the next call. */
   async write(entries: Iterable<Entry>): Promise<void> {
-    clearTimeout(this.#leaving);
+    clearTimeout(this.#idleTimer);
     const thread = this.#thread ?? this.#start();
     try {
-      const written = answerOf(thread);
+      const written = awaitCommit(thread);
       // The rejection is handled below, after the last message.
       written.catch(() => undefined);
-      await handAll(thread, entries);
+      await sendEntries(thread, entries);
       await written;
     } catch (error) {
-      // If sending failed, the thread would wait for ever.
+      // If sending failed, the thread would wait forever.
       this.#thread = undefined;
       await thread.terminate();
       throw error;
     }
-    this.#leaving = setTimeout(() => void this.end(), this.#staysMs).unref();
+    this.#idleTimer = setTimeout(() => void this.end(), this.#idleMs).unref();
     thread.unref();
   }
 
@@ -47,11 +50,11 @@ export class WritingThread {
     const thread = new Worker(new URL("./state-writer.js", import.meta.url), {
       workerData: this.#directory,
       execArgv: [],
-      // Nearly all that it allocates lives until the commit, or not at all.
+      // Nearly everything that it allocates either lives until the commit or dies immediately.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     this.#thread = thread;
-    // Whoever waits for an answer gets the error, too.
+    // A pending write receives the error through its own listener.
     thread.on("error", () => undefined);
     thread.once("exit", () => {
       if (this.#thread === thread) this.#thread = undefined;
@@ -61,7 +64,7 @@ export class WritingThread {
 
   /** Ends the thread, if there is one, after it has closed the database. */
   end(): Promise<void> {
-    clearTimeout(this.#leaving);
+    clearTimeout(this.#idleTimer);
     const thread = this.#thread;
     if (thread === undefined) return this.#ended;
     this.#thread = undefined;
@@ -74,21 +77,21 @@ export class WritingThread {
   }
 }
 
-/** Sends the entries in several messages, so that other work goes on between them. */
-async function handAll(thread: Worker, entries: Iterable<Entry>): Promise<void> {
+/** Sends the entries in several messages, and yields to the event loop between them. */
+async function sendEntries(thread: Worker, entries: Iterable<Entry>): Promise<void> {
   thread.ref();
-  let some: Entry[] = [];
+  let batch: Entry[] = [];
   for (const entry of entries) {
-    if (some.push(entry) < handedAtOnce) continue;
-    hand(thread, some);
-    some = [];
+    if (batch.push(entry) < entriesPerMessage) continue;
+    sendBatch(thread, batch);
+    batch = [];
     await setImmediate();
   }
-  hand(thread, some);
+  sendBatch(thread, batch);
   thread.postMessage("write");
 }
 
-function hand(thread: Worker, entries: readonly Entry[]): void {
+function sendBatch(thread: Worker, entries: readonly Entry[]): void {
   const values = entries.map(([, value]) => value);
   const bytes = new Uint8Array(Buffer.concat(values.filter((value) => value !== undefined)));
   const batch: EntryBatch = {
@@ -100,15 +103,15 @@ function hand(thread: Worker, entries: readonly Entry[]): void {
 }
 
 /** Resolves when the thread has written everything. */
-function answerOf(thread: Worker): Promise<void> {
+function awaitCommit(thread: Worker): Promise<void> {
   return new Promise((resolve, reject) => {
-    const gone = (code: number): void =>
+    const onExit = (code: number): void =>
       reject(new CodedError("STORAGE_WRITE_FAILED", `the writing thread ended with code ${code}`));
     thread.once("error", reject);
-    thread.once("exit", gone);
+    thread.once("exit", onExit);
     thread.once("message", () => {
       thread.off("error", reject);
-      thread.off("exit", gone);
+      thread.off("exit", onExit);
       resolve();
     });
   });

@@ -2,11 +2,11 @@ import { parentPort, workerData } from "node:worker_threads";
 import { type EntryBatch, openDatabase, putEntry } from "./state-database.ts";
 
 /**
- * Main module of the writing thread. It collects the entries of all messages. After `"write"` it writes them in one
- * transaction, and answers once that is durable. An error ends the thread.
+ * Main module of the worker thread. It collects the entries of all messages. After `"write"` it writes them in one
+ * transaction, and replies once that is durable. An error ends the thread.
  */
 const database = openDatabase(String(workerData));
-/** Bound: one call: the parts of one batch, in a thread that ends with it. */
+/** Bound: the messages of one transaction; emptied after its commit. */
 let batches: readonly EntryBatch[] = [];
 
 parentPort?.on("message", (message: EntryBatch | "write" | "end") => {
@@ -27,7 +27,6 @@ async function write(): Promise<void> {
       });
     }
   });
-  /** Bound: one call: the parts of one batch, in a thread that ends with it. */
   batches = [];
   await database.flushed;
   parentPort?.postMessage("written");

@@ -1,22 +1,22 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** An upload that brought no bytes for so long makes way for the next try, milliseconds. */
+/** An upload that has received no bytes for this long is stopped in favour of a retry, milliseconds. */
 const idleMs = 2000;
 /** Longest wait for an upload that makes progress, milliseconds. */
 const timeoutMs = 10_000;
-const pauseMs = 100;
+const pollMs = 100;
 
-interface Running {
-  /** When its last bytes came. */
-  atMs: number;
-  /** Ends the present wait for bytes. */
+interface RunningUpload {
+  /** When its last bytes arrived. */
+  lastDataMs: number;
+  /** Ends the current wait for bytes. */
   stop: () => void;
 }
 
-/** The uploads in progress, one for each file. A publisher whose connection broke tries again before the host notices. */
+/** The uploads in progress, one for each file. A publisher whose connection broke may retry before the host notices. */
 export class Uploads {
-  /** Bound: one per running upload (`httpConnectionsMax`) or own fetch. */
-  readonly #running = new Map<string, Running>();
+  /** Bound: one per running upload (`httpConnectionsMax`) or fetch by this host. */
+  readonly #running = new Map<string, RunningUpload>();
 
   has(path: string): boolean {
     return this.#running.has(path);
@@ -32,13 +32,13 @@ export class Uploads {
   ): Promise<AsyncIterable<Uint8Array> | undefined> {
     for (const endMs = performance.now() + timeoutMs; this.#running.has(path); ) {
       const other = this.#running.get(path);
-      if (other !== undefined && performance.now() > other.atMs + idleMs) other.stop();
+      if (other !== undefined && performance.now() > other.lastDataMs + idleMs) other.stop();
       if (performance.now() > endMs) return undefined;
-      await sleep(pauseMs);
+      await sleep(pollMs);
     }
-    const running: Running = { atMs: performance.now(), stop: () => undefined };
-    this.#running.set(path, running);
-    return until(running, content);
+    const upload: RunningUpload = { lastDataMs: performance.now(), stop: () => undefined };
+    this.#running.set(path, upload);
+    return untilStopped(upload, content);
   }
 
   end(path: string): void {
@@ -47,26 +47,26 @@ export class Uploads {
 }
 
 /**
- * Yields the content until the upload is stopped. Each wait has a promise of its own: one that lives as long as the upload
- * would keep everything that it was raced against, which is the whole content.
+ * Yields the content until the upload is stopped. Each wait has a promise of its own. A promise that lived as long as
+ * the upload would retain everything that it was raced against, which is the whole content.
  */
-async function* until(
-  running: Running,
+async function* untilStopped(
+  upload: RunningUpload,
   content: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {
   const source = content[Symbol.asyncIterator]();
   try {
     for (;;) {
       const next = await new Promise<IteratorResult<Uint8Array> | undefined>((resolve, reject) => {
-        running.stop = () => resolve(undefined);
+        upload.stop = () => resolve(undefined);
         source.next().then(resolve, reject);
       });
       if (next === undefined || next.done === true) return;
-      running.atMs = performance.now();
+      upload.lastDataMs = performance.now();
       yield next.value;
     }
   } finally {
-    // A source that hangs answers only later.
+    // Not awaited, because a hanging source would not settle this promise until later.
     source.return?.().catch(() => undefined);
   }
 }

@@ -7,7 +7,7 @@ export interface Certificate {
   readonly cert: string;
 }
 
-/** Encodes a value of DER (ITU-T X.690): tag, length, content. */
+/** Encodes a DER value (ITU-T X.690): tag, length, content. */
 function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;
@@ -27,10 +27,10 @@ const ed25519 = sequence(oid(0x2b, 0x65, 0x70));
 const validity = sequence(text(0x17, "200101000000Z"), text(0x18, "21200101000000Z"));
 
 /** A name with CN (2.5.4.3) and O (2.5.4.10). */
-function nameOf(commonName: string, organization: string): Buffer {
-  const part = (type: number, value: string): Buffer =>
+function distinguishedName(commonName: string, organization: string): Buffer {
+  const attribute = (type: number, value: string): Buffer =>
     der(0x31, sequence(oid(0x55, 0x04, type), text(0x0c, value)));
-  return sequence(part(3, commonName), part(10, organization));
+  return sequence(attribute(3, commonName), attribute(10, organization));
 }
 
 function pem(label: string, bytes: Uint8Array): string {
@@ -50,7 +50,7 @@ export function selfSigned(
   release: string,
 ): Certificate {
   const key = sequence(der(0x02, Buffer.from([0])), ed25519, der(0x04, der(0x04, seed)));
-  const name = nameOf(`smalti ${publicKey.slice(0, 16)}`, `release ${release}`);
+  const name = distinguishedName(`smalti ${publicKey.slice(0, 16)}`, `release ${release}`);
   const version = der(0xa0, der(0x02, Buffer.from([2])));
   const serial = der(0x02, Buffer.from([1]));
   const subjectKey = sequence(ed25519, bits(Buffer.from(publicKey, "hex")));

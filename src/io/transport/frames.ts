@@ -5,7 +5,7 @@ const chunksMax = 4096;
 
 /** Cuts a byte stream into frames: the length as a big-endian u32, then the bytes. */
 export class FrameReader {
-  /** Bound: `frameBytesMax`, in at most `chunksMax` (4096) pieces, per link; a complete frame removes them. */
+  /** Bound: `frameBytesMax` per link, in at most `chunksMax` (4096) chunks. A complete frame removes its chunks. */
   #chunks: Buffer[] = [];
   #buffered = 0;
 
@@ -20,7 +20,7 @@ export class FrameReader {
       const length = this.#peekLength();
       if (length > limits.frameBytesMax) return { fault: `a frame of ${length} bytes is too long` };
       if (this.#buffered < 4 + length) break;
-      frames.push(ownBytes(this.#take(4 + length).subarray(4)));
+      frames.push(detachFrame(this.#take(4 + length).subarray(4)));
     }
     return { frames };
   }
@@ -47,9 +47,10 @@ export class FrameReader {
 }
 
 /**
- * Copies a frame that is much shorter than the buffer around it: whoever keeps the frame would keep all of that in memory.
+ * Copies a frame that is much shorter than its underlying buffer. Retaining the frame would otherwise retain the whole
+ * buffer.
  */
-function ownBytes(frame: Buffer): Buffer {
+function detachFrame(frame: Buffer): Buffer {
   return frame.length * 4 < frame.buffer.byteLength ? Buffer.from(frame) : frame;
 }
 
@@ -60,11 +61,13 @@ export function frameHead(frame: Uint8Array): Buffer {
   return head;
 }
 
-/** Up to this length, in bytes, a frame is copied behind its head: one write is cheaper than two. */
-const copiedMax = 16_384;
+/**
+ * Up to this length in bytes, a frame is copied into one buffer with its header, because one write is cheaper than two.
+ */
+const coalescedBytesMax = 16_384;
 
 /** Returns the parts to write for a frame, one or two. */
 export function framed(frame: Uint8Array): readonly Uint8Array[] {
   const head = frameHead(frame);
-  return frame.length <= copiedMax ? [Buffer.concat([head, frame])] : [head, frame];
+  return frame.length <= coalescedBytesMax ? [Buffer.concat([head, frame])] : [head, frame];
 }

@@ -24,14 +24,14 @@ export interface LinkPeer {
 /** Callbacks about the links. */
 export interface LinkEvents {
   /**
-   * `session` is larger than that of every earlier link. `release`: the one of smalti that the peer runs, as it says
-   * itself; `undefined` if it is older than this field.
+   * `session` is larger than that of every earlier link. `release` is the smalti release that the peer claims to run;
+   * `undefined` if the peer is too old to report it.
    */
   up(peer: Author, session: number, release: string | undefined): void;
   down(peer: Author, reason: string): void;
   /**
-   * Takes a received frame. Returns the bytes of this peer that wait to be processed. Above `peerInboxBytesMax`,
-   * reading from the peer pauses until {@link Links.drained}.
+   * Delivers a received frame. Returns this peer's bytes that wait to be processed. Above `peerInboxBytesMax`, reading
+   * from the peer pauses until {@link Links.drained}.
    */
   frame(peer: Author, frame: Buffer): number;
   /** Reports a refused connection, for the log and the metrics. */
@@ -40,15 +40,15 @@ export interface LinkEvents {
 
 const handshakeMs = 5000;
 const firstBackoffMs = 100;
-/** Restarted writers find one another within 1.5 times this. */
+/** Restarted writers reconnect within 1.5 times this delay. */
 const longestBackoffMs = 1000;
-/** Connections that may be unauthenticated at a time. */
-const strangersMax = 64;
-/** New links per peer: each one costs a greeting and an answer to what the peer lacks. */
-const linksOfPeer = { everyMs: 1000, atOnce: 8 };
+/** Most unauthenticated connections at a time. */
+const unauthenticatedMax = 64;
+/** Rate limit for new links per peer. Each one costs a hello and a response with what the peer lacks. */
+const newLinkRate = { everyMs: 1000, atOnce: 8 };
 /** The ALPN name with which both ends promise heartbeats. */
-const withHeartbeats = "smalti/1+heartbeat";
-const protocols = [withHeartbeats, "smalti/1"];
+const heartbeatProtocol = "smalti/1+heartbeat";
+const protocols = [heartbeatProtocol, "smalti/1"];
 
 interface Link {
   readonly socket: TLSSocket;
@@ -67,7 +67,6 @@ export async function openLinks(options: {
   /** The release of smalti that this host runs, for its peers. */
   readonly release: string;
 }): Promise<Links> {
-  // Loaded on demand, since readers have no links.
   const links = new Links(options, selfSigned(options.identity, options.release));
   await links.open();
   return links;
@@ -86,13 +85,13 @@ export class Links {
   readonly #links = new Map<Author, Link>();
   /** Bound: one per writer. */
   readonly #timers = new Map<Author, NodeJS.Timeout>();
-  /** Bound: one time per writer. */
+  /** Bound: one per writer. */
   readonly #bannedUntil = new Map<Author, number>();
-  readonly #adopted = new Allowance<Author>(linksOfPeer);
+  readonly #newLinkLimiter = new Allowance<Author>(newLinkRate);
   /** Bound: one connection per dialled writer; removed when it closes. */
   readonly #connecting = new Set<TLSSocket>();
-  /** Bound: `strangersMax` (64) sockets for `handshakeMs` (5 s); the oldest is destroyed. */
-  readonly #unproven = new Set<Socket>();
+  /** Bound: `unauthenticatedMax` (64) sockets, each for `handshakeMs` (5 s); beyond that the oldest is destroyed. */
+  readonly #unauthenticated = new Set<Socket>();
   #livenessTimer: NodeJS.Timeout | undefined;
   #sessions = 0;
   #sentBytes = 0;
@@ -124,7 +123,7 @@ export class Links {
       },
       (socket) => this.#onIncoming(socket),
     );
-    // Of unauthenticated sockets the oldest makes room, so that strangers cannot keep writers out.
+    // The oldest unauthenticated socket is evicted, so that outsiders cannot lock writers out.
     this.#server.on("connection", (socket: Socket) => this.#onConnection(socket));
     this.#server.on("tlsClientError", (error) =>
       this.#events.refused(`handshake: ${error.message}`),
@@ -170,7 +169,7 @@ export class Links {
     const length = parts.reduce((sum, part) => sum + part.length, 0);
     if (link.socket.writableLength + length > limits.peerQueueBytesMax)
       return this.#drop(link, "the peer is too slow");
-    // Corking joins all writes of one turn of the event loop.
+    // Corking joins all writes of one event-loop iteration.
     if (link.socket.writableCorked === 0) {
       link.socket.cork();
       process.nextTick(() => link.socket.uncork());
@@ -190,14 +189,14 @@ export class Links {
     }
   }
 
-  /** Resumes reading from a peer, since few of its frames wait to be processed. */
+  /** Resumes reading from a peer. Call it once few of the peer's frames wait to be processed. */
   drained(peer: Author): void {
     this.#links.get(peer)?.socket.resume();
   }
 
   /** Closes the link to a peer that misbehaved, and refuses new ones for a while. */
-  ban(peer: Author, forMs: number, reason: string): void {
-    this.#bannedUntil.set(peer, performance.now() + forMs);
+  ban(peer: Author, durationMs: number, reason: string): void {
+    this.#bannedUntil.set(peer, performance.now() + durationMs);
     const link = this.#links.get(peer);
     if (link !== undefined) this.#drop(link, reason);
   }
@@ -206,7 +205,7 @@ export class Links {
     this.#isClosed = true;
     clearInterval(this.#livenessTimer);
     for (const timer of this.#timers.values()) clearTimeout(timer);
-    for (const socket of [...this.#connecting, ...this.#unproven]) socket.destroy();
+    for (const socket of [...this.#connecting, ...this.#unauthenticated]) socket.destroy();
     for (const link of this.#links.values()) link.socket.destroy();
     await new Promise<void>((resolve) => this.#server.close(() => resolve()));
   }
@@ -233,54 +232,54 @@ export class Links {
     let isUp = false;
     socket.once("secureConnect", () => {
       socket.setTimeout(0);
-      const { key, release } = otherEnd(socket);
+      const { key, release } = peerIdentity(socket);
       if (key !== peer.nodeKey) {
         this.#events.refused(`${peer.address} does not have the key of writer ${peer.author}`);
         return void socket.destroy();
       }
-      isUp = this.#adopt(socket, { peer: peer.author, release });
+      isUp = this.#establish(socket, { peer: peer.author, release });
     });
     socket.on("error", () => undefined);
     socket.once("close", () => {
       this.#connecting.delete(socket);
       if (this.#isClosed) return;
-      const next = isUp ? firstBackoffMs : Math.min(backoffMs * 2, longestBackoffMs);
+      const nextBackoffMs = isUp ? firstBackoffMs : Math.min(backoffMs * 2, longestBackoffMs);
       const bannedMs = (this.#bannedUntil.get(peer.author) ?? 0) - performance.now();
       // Jitter keeps hosts from dialling all at the same time.
-      const waitMs = Math.max(0, bannedMs) + next * (0.5 + Math.random());
-      const timer = setTimeout(() => this.#dial(peer, next), waitMs);
+      const waitMs = Math.max(0, bannedMs) + nextBackoffMs * (0.5 + Math.random());
+      const timer = setTimeout(() => this.#dial(peer, nextBackoffMs), waitMs);
       this.#timers.set(peer.author, timer);
     });
   }
 
   #onConnection(socket: Socket): void {
-    this.#unproven.add(socket);
-    socket.once("close", () => this.#unproven.delete(socket));
-    const [oldest] = this.#unproven;
-    if (this.#unproven.size > strangersMax) oldest?.destroy();
+    this.#unauthenticated.add(socket);
+    socket.once("close", () => this.#unauthenticated.delete(socket));
+    const [oldest] = this.#unauthenticated;
+    if (this.#unauthenticated.size > unauthenticatedMax) oldest?.destroy();
     const timer = setTimeout(() => {
-      if (this.#unproven.has(socket)) socket.destroy();
+      if (this.#unauthenticated.has(socket)) socket.destroy();
     }, handshakeMs);
     timer.unref();
   }
 
   #onIncoming(socket: TLSSocket): void {
     socket.on("error", () => undefined);
-    const { key, release } = otherEnd(socket);
-    const peer = this.#peers.find((known) => known.nodeKey === key);
+    const { key, release } = peerIdentity(socket);
+    const peer = this.#peers.find((candidate) => candidate.nodeKey === key);
     if (peer === undefined || peer.author > this.#self) {
       this.#events.refused(`unexpected connection from ${socket.remoteAddress ?? "?"}`);
       return void socket.destroy();
     }
-    for (const raw of this.#unproven) {
+    for (const raw of this.#unauthenticated) {
       if (raw.remotePort === socket.remotePort && raw.remoteAddress === socket.remoteAddress)
-        this.#unproven.delete(raw);
+        this.#unauthenticated.delete(raw);
     }
-    this.#adopt(socket, { peer: peer.author, release });
+    this.#establish(socket, { peer: peer.author, release });
   }
 
   /** Makes an authenticated connection the link to a peer. Returns false if it is refused. */
-  #adopt(
+  #establish(
     socket: TLSSocket,
     { peer, release }: { readonly peer: Author; readonly release: string | undefined },
   ): boolean {
@@ -288,14 +287,14 @@ export class Links {
       socket.destroy();
       return false;
     }
-    if (!this.#adopted.take(peer, performance.now())) {
+    if (!this.#newLinkLimiter.take(peer, performance.now())) {
       this.#events.refused(`too many new links from writer ${peer}`);
       socket.destroy();
       return false;
     }
-    const old = this.#links.get(peer);
-    if (old !== undefined) this.#drop(old, "replaced by a newer link");
-    const liveness = socket.alpnProtocol === withHeartbeats ? new Heartbeats() : new Probes();
+    const previous = this.#links.get(peer);
+    if (previous !== undefined) this.#drop(previous, "replaced by a newer link");
+    const liveness = socket.alpnProtocol === heartbeatProtocol ? new Heartbeats() : new Probes();
     const link: Link = { socket, peer, session: ++this.#sessions, liveness };
     this.#links.set(peer, link);
     socket.setNoDelay(true);
@@ -303,10 +302,10 @@ export class Links {
     const reader = new FrameReader();
     socket.on("data", (chunk: Buffer) => {
       liveness.onBytes();
-      const read = reader.push(chunk);
-      if ("fault" in read) return this.#drop(link, read.fault);
+      const result = reader.push(chunk);
+      if ("fault" in result) return this.#drop(link, result.fault);
       let queued = 0;
-      for (const frame of read.frames)
+      for (const frame of result.frames)
         if (liveness.onFrame(frame)) queued = this.#events.frame(peer, frame);
       if (queued > limits.peerInboxBytesMax) socket.pause();
     });
@@ -324,18 +323,18 @@ export class Links {
 }
 
 /** Reads the certificate of the other end: its raw Ed25519 key, and the release that it names. */
-function otherEnd(socket: TLSSocket): {
+function peerIdentity(socket: TLSSocket): {
   readonly key: PublicKey | undefined;
   readonly release: string | undefined;
 } {
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) return { key: undefined, release: undefined };
   const release = /^O=release ([\w.+-]{1,32})$/m.exec(certificate.subject)?.[1];
-  return { key: rawKeyOf(certificate.publicKey), release };
+  return { key: rawPublicKey(certificate.publicKey), release };
 }
 
 /** Returns the raw Ed25519 key of a peer's certificate; `undefined` for other kinds of keys. */
-function rawKeyOf(key: KeyObject): PublicKey | undefined {
+function rawPublicKey(key: KeyObject): PublicKey | undefined {
   if (key.asymmetricKeyType !== "ed25519") return undefined;
   const { x = "" } = key.export({ format: "jwk" });
   return Buffer.from(x, "base64url").toString("hex") as PublicKey;

@@ -4,9 +4,9 @@ export const livenessTickMs = 1000;
 const idleTicks = 5;
 /** Ticks without a received byte after which a link is dead. */
 const silentTicksMax = 15;
-/** The slowest link that gets the time to deliver what was sent ahead of a probe (32 kbit/s). */
-const leastBytesPerTick = 4000;
-/** More heartbeats within one tick are a flood. An honest peer's pile up only while this host does not read. */
+/** Slowest assumed link (32 kbit/s). It sets the time allowed to deliver the bytes that were sent ahead of a probe. */
+const bytesPerTickMin = 4000;
+/** More heartbeats within one tick are a flood. Those of an honest peer pile up only while this host is not reading. */
 const heartbeatsPerTickMax = 1024;
 
 /** What a link must do at a tick. */
@@ -19,11 +19,11 @@ export type LivenessAction = "wait" | "send" | "drop";
 export interface Liveness {
   /** The frame to write when {@link tick} returns `send`. */
   readonly keepAliveFrame: Uint8Array;
-  /** Notes a frame that was written. */
+  /** Records a frame that was written. */
   onSent(frame: Uint8Array): void;
-  /** Notes received bytes, which need not complete a frame. */
+  /** Records received bytes, which need not complete a frame. */
   onBytes(): void;
-  /** Notes a received frame. Returns whether the host must get it. */
+  /** Records a received frame. Returns whether to deliver it to the host. */
   onFrame(frame: Uint8Array): boolean;
   /** `isReading` is false while back-pressure pauses the link: silence then says nothing about the peer. */
   tick(isReading: boolean): LivenessAction;
@@ -65,8 +65,8 @@ const isMessage = (frame: Uint8Array, message: Uint8Array): boolean =>
   frame.length === 2 && frame[0] === message[0] && frame[1] === message[1];
 
 /**
- * Liveness of a link to a release without heartbeats, which answers the failure detector's `probe`. A probe waits behind
- * everything that was sent before it, so the timeout grows with the bytes that the peer has not confirmed.
+ * Liveness of a link to a release without heartbeats, which responds to the failure detector's `probe`. A probe waits
+ * behind everything that was sent before it, so the timeout grows with the bytes that the peer has not confirmed.
  */
 export class Probes implements Liveness {
   readonly keepAliveFrame: Uint8Array = probe;
@@ -108,12 +108,12 @@ export class Probes implements Liveness {
       this.#silentTicks = 0;
       return "wait";
     }
-    const timeoutTicks = silentTicksMax + Math.floor((this.#bytesAhead ?? 0) / leastBytesPerTick);
+    const timeoutTicks = silentTicksMax + Math.floor((this.#bytesAhead ?? 0) / bytesPerTickMin);
     if (++this.#silentTicks > timeoutTicks) return "drop";
     if (this.#bytesAhead !== undefined) return "wait";
     // Probing a busy link keeps the unconfirmed bytes few, and so the timeout short.
     const isBusy =
-      this.#pendingProbes === 0 && this.#sentBytes - this.#probedBytes >= leastBytesPerTick;
+      this.#pendingProbes === 0 && this.#sentBytes - this.#probedBytes >= bytesPerTickMin;
     return isBusy || this.#silentTicks >= idleTicks ? "send" : "wait";
   }
 }

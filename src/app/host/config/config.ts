@@ -10,7 +10,7 @@ import { ConfigError, issueText } from "../../shared/genesis/index.ts";
 import { type Tables, withEnvironment } from "./environment.ts";
 import { addresses, endpoint, milliseconds, rounds, size, url } from "./values.ts";
 
-/** Ways in which a host can lie, for exercises. */
+/** Byzantine behaviours that a host can simulate in a fault-injection exercise. */
 export const lieKinds = [
   "corrupt",
   "stale",
@@ -21,7 +21,7 @@ export const lieKinds = [
   "drip",
 ] as const;
 
-/** The settings of a host, as its file has them. */
+/** Schema of a host's `config.toml`. */
 export const schema = v.strictObject({
   version: v.literal(1, "this program supports version 1"),
   moniker: v.optional(
@@ -31,7 +31,7 @@ export const schema = v.strictObject({
   role: v.picklist(["writer", "reader"]),
   /** Links between writers. */
   net: v.optional(v.strictObject({ listen: v.optional(endpoint, "127.0.0.1:26656") }), {}),
-  /** Content and API, public. */
+  /** The public listener for content and the API. */
   http: v.optional(
     v.strictObject({
       listen: v.optional(endpoint, "127.0.0.1:8080"),
@@ -39,7 +39,10 @@ export const schema = v.strictObject({
       external: v.optional(url),
       /** URLs of other mirrors, for the list that this host publishes. */
       mirrors: v.optional(v.pipe(v.array(url), v.maxLength(1000)), []),
-      /** Registers that hold a height in decimal digits. `/@NAME/…` serves that height, and follows the register. */
+      /**
+       * Registers whose value is a height in decimal digits. `/@NAME/…` serves the height that the register currently
+       * holds.
+       */
       names: v.optional(
         v.pipe(v.array(v.pipe(v.string(), v.regex(/^[A-Za-z][\w.-]{0,62}$/))), v.maxLength(64)),
         [],
@@ -49,7 +52,7 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** Health and metrics, never public. */
+  /** The listener for health checks and metrics. It must never be public. */
   admin: v.optional(
     v.strictObject({
       listen: v.optional(endpoint, "127.0.0.1:26660"),
@@ -57,15 +60,15 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** Answers to the question what time it is (Roughtime, RFC 10049), for other programs too. */
+  /** The Roughtime service (RFC 10049), which other programs can use too. */
   time: v.optional(
     v.strictObject({
-      /** Address for requests over UDP. Without it, the host answers only over `[http]`. */
+      /** Address for requests over UDP. Without it, the host serves Roughtime only on the `[http]` listener. */
       listen: v.optional(endpoint),
     }),
     {},
   ),
-  /** Hosts that a reader follows. Empty: the writers while they have places, then other readers. */
+  /** Hosts that a reader follows. If empty: the writers while they have free follower slots, then other readers. */
   sync: v.optional(
     v.strictObject({
       from: v.optional(v.array(url), []),
@@ -74,12 +77,12 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** What this host offers to others of the network, and what it tells about itself. */
+  /** What this host offers to other hosts of the network, and how it describes itself to them. */
   mirror: v.optional(
     v.strictObject({
-      /** Whether others learn of this host, so that they may follow it and fetch from it. */
+      /** Whether to advertise this host, so that other hosts can follow it and fetch from it. */
       offer: v.optional(v.boolean(), true),
-      /** Trees that a reader holds: names, `name*`, or `TREE/PATH`. Empty: all. */
+      /** Trees that a reader mirrors: names, `name*`, or `TREE/PATH`. If empty, it mirrors all trees. */
       trees: v.optional(
         v.pipe(
           v.array(
@@ -93,7 +96,7 @@ export const schema = v.strictObject({
         ),
         [],
       ),
-      /** Number of hosts that may follow this one at a time. It directs others elsewhere. */
+      /** Follower slots: the number of hosts that may follow this one at a time. Further hosts are redirected. */
       places: v.optional(v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(10_000)), 8),
       labels: v.optional(
         v.strictObject(
@@ -109,14 +112,20 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** Copies of the trees: what writers expect when they audit mirrors, and what readers do where copies are missing. */
+  /**
+   * Replication of trees: what writers expect when they audit mirrors, and what readers do if a tree has too few
+   * copies.
+   */
   durability: v.optional(
     v.strictObject({
-      /** Number of mirrors that should hold each tree. A reader with `room` adopts trees that fewer mirrors hold. */
+      /**
+       * Number of mirrors that should store each tree. A reader with a `room` quota adopts trees that have fewer
+       * copies.
+       */
       copies: v.optional(v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(1000)), 3),
-      /** Bytes for adopted trees, e.g. "500GB". */
+      /** Disk quota for adopted trees, e.g. "500GB". */
       room: v.optional(size, 0),
-      /** Days in which all content is read once, to find what the disk lost. 0: never. */
+      /** Period in days over which all content is read once to detect disk corruption. 0 disables scrubbing. */
       scrub_days: v.optional(v.pipe(v.number(), v.minValue(0), v.maxValue(3650)), 30),
       /** Seconds between two audits of a mirror by a writer. */
       audit_every_s: v.optional(
@@ -128,7 +137,7 @@ export const schema = v.strictObject({
   ),
   trust: v.optional(v.strictObject({ genesis: v.optional(v.string(), "config/genesis.json") }), {}),
   store: v.optional(v.strictObject({ dir: v.optional(v.string(), "data") }), {}),
-  /** Storage for content besides the disk. */
+  /** Content storage other than the local disk. */
   blobs: v.optional(
     v.strictObject({
       /** A bucket of any S3-compatible service. The credentials are in the environment or in `config/keys/s3.json`. */
@@ -149,14 +158,14 @@ export const schema = v.strictObject({
           ),
         }),
       ),
-      /** Bytes of the bucket's content that stay on the disk as well: the most recently used. */
+      /** Size of the local cache of the bucket's content. The most recently used files stay. */
       cache: v.optional(size, 10e9),
-      /** Whether a large file that changed a little shares the rest with its earlier version on the disk. */
+      /** Whether to store a slightly changed large file as a recipe (a delta against its earlier version). */
       recipes: v.optional(v.boolean(), true),
     }),
     {},
   ),
-  /** The totally ordered broadcast: who may append. */
+  /** The totally ordered broadcast. `append` says who may append messages. */
   log: v.optional(
     v.strictObject({
       append: v.optional(v.picklist(["loopback", "anybody", "nobody"]), "loopback"),
@@ -168,11 +177,14 @@ export const schema = v.strictObject({
     v.strictObject({
       leader_timeout_ms: v.optional(milliseconds, 250),
       min_round_ms: v.optional(milliseconds, 1),
-      /** How this writer's large messages reach the others: from itself, or through two that pass them on. */
+      /** How this writer's large messages reach the other writers: directly, or through two relays. */
       broadcast: v.optional(v.picklist(spreadingWays), "direct"),
-      /** New keys for every epoch, and the old ones erased: a later intruder can sign nothing for earlier epochs. */
+      /**
+       * Rotates the keys in every epoch and erases the old ones, so that a later intruder cannot sign for earlier
+       * epochs.
+       */
       fresh_keys: v.optional(v.boolean(), true),
-      /** Seconds after which writers vouch again for the newest checkpoint of a quiet network. */
+      /** Seconds after which the writers of an idle network renew the lease on the newest checkpoint. */
       lease_every_s: v.optional(
         v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(3600)),
         60,
@@ -180,7 +192,7 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** How this host judges the other writers, and whether it publishes its opinions. */
+  /** The failure detector with which this host judges the other writers, and whether it publishes its opinions. */
   opinion: v.optional(
     v.strictObject({
       detector: v.optional(v.picklist(["adaptive", "fixed", "rounds", "manual"]), "adaptive"),
@@ -197,7 +209,7 @@ export const schema = v.strictObject({
         1000,
       ),
       publish: v.optional(v.boolean(), true),
-      /** Seconds without progress of the order before a split can be proposed. */
+      /** Seconds without consensus progress before a split can be proposed. */
       split_after_s: v.optional(
         v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(604_800)),
         60,
@@ -205,7 +217,7 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** Heights whose content is kept. The log, directories and change lists are always kept. */
+  /** Heights whose content is kept. The transparency log, directories and change lists are always kept. */
   retain: v.optional(
     v.strictObject({
       heights: v.optional(
@@ -222,7 +234,7 @@ export const schema = v.strictObject({
         ),
         "all",
       ),
-      /** Commits from before the present epoch: broadcast messages, and the updates that led to the trees. */
+      /** Whether to keep the commits of earlier epochs: broadcast messages, and the updates that produced the trees. */
       history: v.optional(v.picklist(["all", "epoch"]), "all"),
       /** Also keeps the last height of each of the newest `daily` days and `monthly` months (UTC). */
       daily: v.optional(v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(36_500)), 0),
@@ -234,7 +246,9 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** Writers: external archives that this host checks itself before it holds an update imported from them. */
+  /**
+   * For writers: upstream archives that this host verifies itself before it votes that an imported update is available.
+   */
   import: v.optional(
     v.pipe(
       v.array(
@@ -242,9 +256,11 @@ export const schema = v.strictObject({
           tree: v.pipe(v.string(), v.check(isTreeName, "expected a tree's name")),
           kind: v.picklist(["dir", "rsync", "http", "apt", "npm", "pypi", "git"]),
           url: v.pipe(v.string(), v.minLength(1), v.maxLength(limits.sourceUrlBytesMax)),
-          /** Another address of the same archive, for this host's own access. */
+          /** An alternative URL of the same archive, which this host uses for its own requests. */
           from: v.optional(v.string()),
-          /** Places within this host's network to which the source may lead. */
+          /**
+           * Locations in this host's private network to which the source may refer, as exceptions to the SSRF guard.
+           */
           also: v.optional(v.array(v.string()), []),
         }),
       ),
@@ -259,7 +275,7 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** For exercises only: makes this host lie, so that the others can be seen to notice. */
+  /** For fault-injection exercises only. Makes this host Byzantine, to show that the others detect it. */
   unsafe: v.optional(
     v.strictObject({
       lie: v.optional(v.picklist(["no", ...lieKinds]), "no"),
@@ -270,7 +286,7 @@ export const schema = v.strictObject({
 
 /** A host's settings, with every default filled in. */
 export type Config = v.InferOutput<typeof schema>;
-/** How a host lies in an exercise; "no" if it does not. */
+/** The Byzantine behaviour that a host simulates, or "no" for none. */
 export type LieKind = Config["unsafe"]["lie"];
 /** The settings in a config file. Those with a default are optional. */
 export type ConfigInput = v.InferInput<typeof schema>;
@@ -299,16 +315,16 @@ export function homeOf(directory: string, config?: Config): Home {
   };
 }
 
-/** Table of the file → the schemas of its settings. Bound: constant: the tables of a config file. */
+/** Maps each table of the config file to the schemas of its settings. Bound: constant, one entry per table. */
 const tables: Tables = new Map(
-  Object.entries(schema.entries).flatMap(([name, one]) =>
-    one.type === "optional" && one.wrapped.type === "strict_object"
-      ? [[name, one.wrapped.entries]]
+  Object.entries(schema.entries).flatMap(([name, table]) =>
+    table.type === "optional" && table.wrapped.type === "strict_object"
+      ? [[name, table.wrapped.entries]]
       : [],
   ),
 );
 
-/** Parses and checks a config. Throws CONFIG_MALFORMED, which names the setting. */
+/** Parses and validates a config. Throws CONFIG_MALFORMED, which names the setting. */
 export function parseConfig(
   text: string,
   source: string,
@@ -361,15 +377,15 @@ export function refuseUnreadable(path: string, error: unknown): void {
     );
 }
 
-/** Checks an endpoint given by a flag. Throws USAGE. */
+/** Validates a `host:port` that was passed in a command-line flag. Throws USAGE. */
 export function checkedEndpoint(text: string, flag: string): string {
-  const checked = v.safeParse(endpoint, text);
-  if (!checked.success)
-    throw new ConfigError("USAGE", `${flag} ${text}: ${issueText(checked.issues)}`);
-  return checked.output;
+  const parsed = v.safeParse(endpoint, text);
+  if (!parsed.success)
+    throw new ConfigError("USAGE", `${flag} ${text}: ${issueText(parsed.issues)}`);
+  return parsed.output;
 }
 
-/** Whether a host is the wildcard address: one can listen there, but not connect to it. */
+/** Whether `host` is the wildcard address, which a server can listen on but a client cannot connect to. */
 export function isAnyAddress(host: string): boolean {
   return /^\[?(0\.0\.0\.0|[0:]+)\]?$/.test(host);
 }
@@ -379,7 +395,7 @@ export function formatConfig(config: ConfigInput): string {
   return stringify(config);
 }
 
-/** Splits a checked `host:port` or `[v6]:port`. */
+/** Splits a validated `host:port` or `[v6]:port`. */
 export function splitEndpoint(endpoint: string): { readonly host: string; readonly port: number } {
   const colon = endpoint.lastIndexOf(":");
   return {

@@ -2,14 +2,14 @@ import { parse } from "smol-toml";
 import * as v from "valibot";
 import { ConfigError } from "../../shared/genesis/index.ts";
 
-/** Table of the config → the schemas of its settings. */
+/** Maps each table of the config to the schemas of its settings. */
 export type Tables = ReadonlyMap<string, Readonly<Record<string, v.GenericSchema>>>;
 
 /**
- * Parses a value as TOML; anything else is plain text. So is what only looks like another type: a directory may be
- * named 2026.
+ * Parses a value as TOML. Falls back to the plain text if it is not TOML, or if the setting accepts only the text: a
+ * directory may be named 2026.
  */
-function settingIn(text: string, setting: v.GenericSchema | undefined): unknown {
+function parseSetting(text: string, setting: v.GenericSchema | undefined): unknown {
   let value: unknown;
   try {
     value = parse(`value = ${text}`)["value"];
@@ -19,8 +19,8 @@ function settingIn(text: string, setting: v.GenericSchema | undefined): unknown 
   return setting !== undefined && !v.is(setting, value) && v.is(setting, text) ? text : value;
 }
 
-/** Whether Kubernetes sets such a variable for a service: SMALTI_HTTP_PORT=tcp://… for one named `smalti-http`. */
-function isOfService(key: string, value: string): boolean {
+/** Whether Kubernetes injects this variable for a service, such as SMALTI_HTTP_PORT=tcp://… for `smalti-http`. */
+function isKubernetesVariable(key: string, value: string): boolean {
   if (/(^|_)port$/.test(key) && /^(tcp|udp|sctp):\/\//.test(value)) return true;
   return /(^|_)(service_(host|port(_\w+)?)|port_\d+_(tcp|udp|sctp)(_(proto|port|addr))?)$/.test(
     key,
@@ -38,7 +38,7 @@ export function withEnvironment(
       /^smalti_([a-z]+)_([a-z0-9_]+)$/.exec(name.toLowerCase()) ?? [];
     const settings = tables.get(table);
     if (settings === undefined || text === undefined) continue;
-    if (!(key in settings) && isOfService(key, text)) continue;
+    if (!(key in settings) && isKubernetesVariable(key, text)) continue;
     if (!(key in settings))
       throw new ConfigError(
         "CONFIG_MALFORMED",
@@ -46,7 +46,7 @@ export function withEnvironment(
       );
     merged[table] = {
       ...(merged[table] as object | undefined),
-      [key]: settingIn(text, settings[key]),
+      [key]: parseSetting(text, settings[key]),
     };
   }
   return merged;

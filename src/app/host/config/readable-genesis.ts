@@ -17,7 +17,7 @@ import {
 } from "../../../core/mirror/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 
-/** Returns why a value does not survive being stored and read back; `undefined` if it does. */
+/** Returns why a value does not survive encoding and decoding; `undefined` if it does. */
 function roundTripFault<T>(
   value: T,
   encode: (value: T) => Uint8Array,
@@ -25,11 +25,11 @@ function roundTripFault<T>(
 ): string | undefined {
   try {
     const bytes = encode(value);
-    const read = decode(bytes);
-    if (!read.ok) return read.error.detail;
-    return equalBytes(encode(read.value), bytes) ? undefined : "a value changes when it is read";
+    const decoded = decode(bytes);
+    if (!decoded.ok) return decoded.error.detail;
+    return equalBytes(encode(decoded.value), bytes) ? undefined : "a value changes when it is read";
   } catch (error) {
-    // Encoders assert what decoders refuse.
+    // Encoders fail an assertion on values that decoders would reject.
     return error instanceof Error ? error.message : String(error);
   }
 }
@@ -53,15 +53,15 @@ export function memberFault(member: Member): string | undefined {
 }
 
 /**
- * Returns the first thing that hosts derive from a genesis and could not read back, at a restart or at the end of an
- * epoch; `undefined` if there is none.
+ * Checks the values that hosts derive from a genesis and must decode again at a restart or at the end of an epoch.
+ * Returns a description of the first one that does not round-trip; `undefined` if all do.
  */
 export function unreadablePart(network: Network): string | undefined {
   const [{ genesis, configuration, consensus, group } = network] = lineageOf(network);
   const { administrators, publishers, timeMs, protocol } = genesis;
   const policy = { version: 0, administrators, publishers };
   const state = genesisState({ policy, commit: consensus.genesisDigest, timeMs, protocol });
-  // The order's clock starts at the time of the genesis, and only advances.
+  // Order time starts at the time of the genesis, and only advances.
   const tsMs = timeMs + lifetimeMs;
   const leaf: LogLeaf = { kind: "state", height: Height(1), state: group, tsMs };
   const faults = {
@@ -69,16 +69,17 @@ export function unreadablePart(network: Network): string | undefined {
     "the publishers or the time": roundTripFault(state, encodeState, decodeState),
     "the time": roundTripFault(leaf, encodeLeaf, decodeLeaf),
   };
-  const found = Object.entries(faults).find(([, fault]) => fault !== undefined);
-  return found && `hosts could not read back ${found[0]} of this genesis (${found[1]})`;
+  const failed = Object.entries(faults).find(([, fault]) => fault !== undefined);
+  return failed && `hosts could not read back ${failed[0]} of this genesis (${failed[1]})`;
 }
 
 /** Order time that a network must be able to run for: a century, in milliseconds. */
 const lifetimeMs = 100 * 365 * 86_400_000;
 
 /**
- * Throws GENESIS_UNREADABLE for a genesis that hosts could not read back. At protocol version 1 it does so only while
- * the network is being founded: earlier releases accepted such a genesis, and that of a running network cannot change.
+ * Throws GENESIS_UNREADABLE for a genesis that hosts could not read back. At protocol version 1 it throws only while
+ * the network is being founded: earlier releases accepted such a genesis, and the genesis of a running network cannot
+ * change.
  */
 export function refuseUnreadableGenesis(
   network: Network,

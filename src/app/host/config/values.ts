@@ -28,9 +28,9 @@ export const milliseconds = v.pipe(v.number(), v.integer(), v.minValue(0), v.max
 
 /** Whether the text is an IP address, or a network in CIDR notation. */
 function isNetwork(text: string): boolean {
-  const [address = "", bits, ...more] = text.split("/");
+  const [address = "", bits, ...rest] = text.split("/");
   const family = isIP(address);
-  const isBits =
+  const isValidPrefix =
     bits === undefined || (/^\d{1,3}$/.test(bits) && Number(bits) <= (family === 6 ? 128 : 32));
-  return family !== 0 && isBits && more.length === 0;
+  return family !== 0 && isValidPrefix && rest.length === 0;
 }

@@ -16,10 +16,10 @@ import { decodeKept, Holdings, isKept, type Kept, walkTrees } from "../retention
 import { Archive, formatOf, type PinnedTrees, stageIn } from "../store/index.ts";
 import { openLog } from "../telemetry/index.ts";
 
-/** Data that do not match the log. */
+/** Data that do not match the certified transparency log. */
 interface FsckProblem {
   readonly kind: "log" | "height" | "directory" | "file";
-  /** Depending on `kind`: a size of the log or the index of a leaf, a height, or a digest. */
+  /** Depending on `kind`: a size of the transparency log or the index of a leaf, a height, or a digest. */
   readonly what: string;
   readonly detail: string;
   readonly isRepaired: boolean;
@@ -35,12 +35,12 @@ export interface FsckReport {
   readonly problems: readonly FsckProblem[];
 }
 
-type Note = (problem: Omit<FsckProblem, "isRepaired">) => void;
+type ReportProblem = (problem: Omit<FsckProblem, "isRepaired">) => void;
 
 /**
- * Checks a stopped host's data from the log down to every byte: the leaves against the certified root, the directories
- * of each height, and the SHA-256 of each file. If `servers` are given, fetches missing and damaged content from them.
- * Throws IDENTITY_IN_USE while the host runs; CONFIG_*, STORAGE_*.
+ * Checks a stopped host's data from the transparency log down to every byte: the leaves against the certified root, the
+ * directories of each height, and the SHA-256 of each file. If `servers` are given, fetches missing and damaged content
+ * from them. Throws IDENTITY_IN_USE while the host runs; CONFIG_*, STORAGE_*.
  */
 export async function fsck(
   directory: string,
@@ -55,22 +55,22 @@ export async function fsck(
   const lock = await lockIdentity(publicKey);
   try {
     const blobs = await blobsOf(config, home, publicKey);
-    return await checked(home, {
+    return await checkDataDirectory(home, {
       ...options,
       blobs,
       trees: config.mirror.trees,
-      hasRoom: config.durability.room > 0,
+      hasAdoptionQuota: config.durability.room > 0,
     });
   } finally {
     await lock.release();
   }
 }
 
-async function checked(
+async function checkDataDirectory(
   home: Home,
   options: NonNullable<Parameters<typeof fsck>[1]> & {
     readonly trees: readonly string[];
-    readonly hasRoom: boolean;
+    readonly hasAdoptionQuota: boolean;
     readonly blobs: BlobStoreOptions;
   },
 ): Promise<FsckReport> {
@@ -81,7 +81,7 @@ async function checked(
     );
   const names = await readdir(home.dataDirectory).catch((): string[] => []);
   const hasRun = names.includes("log");
-  if (hasRun && !names.includes("state")) throw withoutState(home);
+  if (hasRun && !names.includes("state")) throw missingStateError(home);
   const state = await outside.openState(join(home.dataDirectory, "state"));
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, options.blobs).catch(
     async (error: unknown) => {
@@ -90,29 +90,29 @@ async function checked(
     },
   );
   try {
-    if (hasRun && stageIn(state) === undefined) throw withoutState(home);
+    if (hasRun && stageIn(state) === undefined) throw missingStateError(home);
     const archive = new Archive(state);
     const problems: FsckProblem[] = [];
-    const note: Note = (problem) => problems.push({ ...problem, isRepaired: false });
-    const complete = readBigEndian(state.get(stateKeys.complete) ?? new Uint8Array(0));
-    const leaves = checkLog(archive, note);
-    const kept = decodeKept(state.get(stateKeys.kept));
+    const report: ReportProblem = (problem) => problems.push({ ...problem, isRepaired: false });
+    const completeHeight = readBigEndian(state.get(stateKeys.complete) ?? new Uint8Array(0));
+    const leaves = checkLog(archive, report);
+    const retained = decodeKept(state.get(stateKeys.kept));
     const { served: holding } = new Holdings(options.trees, state, {
       isNew: false,
-      hasRoom: options.hasRoom,
+      hasRoom: options.hasAdoptionQuota,
     });
-    const found = checkTrees(archive, { complete, kept, holding }, note);
-    const damaged = await checkFiles(blobs, found.files, options.onFile);
+    const contents = checkTrees(archive, { completeHeight, retained, holding }, report);
+    const damaged = await checkFiles(blobs, contents.files, options.onFile);
     const repaired = await repair(blobs, damaged, options.servers ?? []);
     for (const [digest, { detail }] of damaged)
       problems.push({ kind: "file", what: digest, detail, isRepaired: repaired.has(digest) });
-    const bytes = [...found.files.values()].reduce((sum, size) => sum + size, 0);
+    const bytes = [...contents.files.values()].reduce((sum, size) => sum + size, 0);
     await state.flushed();
     return {
       leaves,
-      heights: complete,
-      directories: found.directories,
-      files: found.files.size,
+      heights: completeHeight,
+      directories: contents.directories,
+      files: contents.files.size,
       bytes,
       problems,
     };
@@ -122,15 +122,15 @@ async function checked(
   }
 }
 
-function withoutState({ dataDirectory }: Home): StorageError {
+function missingStateError({ dataDirectory }: Home): StorageError {
   return new StorageError(
     "STORAGE_STATE_CORRUPT",
     `${dataDirectory} has no state: start the host, which rebuilds it, then stop it and check again`,
   );
 }
 
-/** Checks that the leaves below the newest checkpoint yield its root. Returns their number. */
-function checkLog(archive: Archive, note: Note): number {
+/** Checks that the leaves below the newest checkpoint hash to its root. Returns their number. */
+function checkLog(archive: Archive, report: ReportProblem): number {
   const head = archive.certified();
   if (head === undefined) return 0;
   const { size, root } = head.due;
@@ -138,13 +138,13 @@ function checkLog(archive: Archive, note: Note): number {
   for (let index = 0; index < size; index++) {
     const leaf = archive.leaf(index);
     if (leaf === undefined) {
-      note({ kind: "log", what: String(index), detail: "the leaf is missing" });
+      report({ kind: "log", what: String(index), detail: "the leaf is missing" });
       return size;
     }
     frontier = append(frontier, leaf).frontier;
   }
   if (!equalBytes(rootOf(frontier), root))
-    note({
+    report({
       kind: "log",
       what: String(size),
       detail: "the leaves do not yield the certified root",
@@ -152,9 +152,9 @@ function checkLog(archive: Archive, note: Note): number {
   return size;
 }
 
-interface Found {
+interface TreeContents {
   readonly directories: number;
-  /** Digest → size, bytes. */
+  /** Maps each file's digest to its size in bytes. */
   readonly files: ReadonlyMap<Digest, number>;
 }
 
@@ -162,33 +162,36 @@ interface Found {
 function checkTrees(
   archive: Archive,
   {
-    complete,
-    kept,
+    completeHeight,
+    retained,
     holding,
-  }: { readonly complete: number; readonly kept: Kept; readonly holding: Holding },
-  note: Note,
-): Found {
+  }: { readonly completeHeight: number; readonly retained: Kept; readonly holding: Holding },
+  report: ReportProblem,
+): TreeContents {
   const check = new TreeCheck(archive, holding);
-  for (let height = 1; height <= complete; height++) {
+  for (let height = 1; height <= completeHeight; height++) {
     const record = archive.height(height);
     if (record === undefined)
-      note({ kind: "height", what: String(height), detail: "its record is missing" });
-    else check.visit(record, isKept(kept, height));
+      report({ kind: "height", what: String(height), detail: "its record is missing" });
+    else check.visit(record, isKept(retained, height));
   }
   for (const [what, height] of check.damaged)
-    note({ kind: "directory", what, detail: `missing or damaged, first at height ${height}` });
+    report({ kind: "directory", what, detail: `missing or damaged, first at height ${height}` });
   return { directories: check.directories, files: check.files };
 }
 
 class TreeCheck {
   readonly #archive: Archive;
-  /** Bound: one call: the directory nodes of kept heights; a `Set` holds 16.7 million. */
-  readonly #whole = new Set<Digest>();
-  /** Bound: one call: the directory nodes of heights that are not kept; a `Set` holds 16.7 million. */
-  readonly #forgotten = new Set<Digest>();
-  /** Bound: one call: one per kept file; a `Map` holds 16.7 million. */
+  /** Visited directory nodes of retained heights. Bound: lives for one check; a `Set` holds 16.7 million. */
+  readonly #retainedNodes = new Set<Digest>();
+  /** Visited directory nodes of all other heights. Bound: lives for one check; a `Set` holds 16.7 million. */
+  readonly #prunedNodes = new Set<Digest>();
+  /** Sizes of the retained files. Bound: one per file, for one check; a `Map` holds 16.7 million. */
   readonly files = new Map<Digest, number>();
-  /** Unreadable directory → the first height that has it. Bound: one call: the damaged directories of one host. */
+  /**
+   * Maps each unreadable directory to the first height that has it. Bound: the host's damaged directories, for one
+   * check.
+   */
   readonly damaged = new Map<Digest, number>();
 
   readonly #holding: Holding;
@@ -199,19 +202,20 @@ class TreeCheck {
   }
 
   get directories(): number {
-    return new Set([...this.#whole, ...this.#forgotten]).size;
+    return new Set([...this.#retainedNodes, ...this.#prunedNodes]).size;
   }
 
-  visit({ trees, height }: PinnedTrees, isHere: boolean): void {
-    const seen = isHere ? this.#whole : this.#forgotten;
-    for (const met of walkTrees(this.#archive.nodes, trees, { seen, holding: this.#holding })) {
-      if (met.kind === "damaged") this.damaged.set(met.root, this.damaged.get(met.root) ?? height);
-      else if (met.kind === "file" && isHere) this.files.set(met.digest, met.size);
+  visit({ trees, height }: PinnedTrees, isRetained: boolean): void {
+    const seen = isRetained ? this.#retainedNodes : this.#prunedNodes;
+    for (const item of walkTrees(this.#archive.nodes, trees, { seen, holding: this.#holding })) {
+      if (item.kind === "damaged")
+        this.damaged.set(item.root, this.damaged.get(item.root) ?? height);
+      else if (item.kind === "file" && isRetained) this.files.set(item.digest, item.size);
     }
   }
 }
 
-interface Damaged {
+interface DamagedBlob {
   readonly size: number;
   readonly detail: string;
 }
@@ -220,11 +224,11 @@ async function checkFiles(
   blobs: BlobStore,
   files: ReadonlyMap<Digest, number>,
   onFile: ((done: number, total: number) => void) | undefined,
-): Promise<ReadonlyMap<Digest, Damaged>> {
-  const damaged = new Map<Digest, Damaged>();
+): Promise<ReadonlyMap<Digest, DamagedBlob>> {
+  const damaged = new Map<Digest, DamagedBlob>();
   let done = 0;
   for (const [digest, size] of files) {
-    const detail = await faultOf(blobs, digest, size);
+    const detail = await verifyBlob(blobs, digest, size);
     if (detail !== undefined) damaged.set(digest, { size, detail });
     onFile?.(++done, files.size);
   }
@@ -232,10 +236,10 @@ async function checkFiles(
 }
 
 /**
- * Returns what is wrong with a blob; `undefined` if it is whole. The store forgets a damaged blob, so that it can be
- * put again.
+ * Returns what is wrong with a blob; `undefined` if it is intact. The store drops a damaged blob from its index, so
+ * that it can be stored again.
  */
-async function faultOf(
+async function verifyBlob(
   blobs: BlobStore,
   digest: Digest,
   size: number,
@@ -246,35 +250,35 @@ async function faultOf(
     for await (const piece of blobs.lend(digest, { start: 0, end: size })) hash.update(piece);
     return hash.digest("hex") === digest ? undefined : "its content has the wrong SHA-256";
   } catch (error) {
-    // That says nothing about the blob.
+    // A failure of the bucket does not prove that the blob is damaged.
     if (error instanceof BucketError) throw error;
     return error instanceof Error ? error.message : String(error);
   }
 }
 
-/** Fetches damaged blobs from `servers`, verified as they are stored. Returns those that are whole now. */
+/** Fetches damaged blobs from `servers`, and verifies them as they are stored. Returns the repaired ones. */
 export async function repair(
   blobs: BlobStore,
-  damaged: ReadonlyMap<Digest, Damaged>,
+  damaged: ReadonlyMap<Digest, DamagedBlob>,
   servers: readonly string[],
 ): Promise<ReadonlySet<Digest>> {
-  const whole = new Set<Digest>();
-  if (servers.length === 0 || damaged.size === 0) return whole;
-  const isSmall = ({ size }: Damaged): boolean => size <= limits.packedBlobBytesMax;
-  const small = [...damaged].filter(([, one]) => isSmall(one)).map(([digest]) => digest);
+  const repaired = new Set<Digest>();
+  if (servers.length === 0 || damaged.size === 0) return repaired;
+  const isSmall = ({ size }: DamagedBlob): boolean => size <= limits.packedBlobBytesMax;
+  const small = [...damaged].filter(([, blob]) => isSmall(blob)).map(([digest]) => digest);
   const client = new ContentClient({ servers });
   try {
     for await (const blob of client.smallBlobs(small)) {
       await blobs.putSmall([blob]);
-      whole.add(blob.digest);
+      repaired.add(blob.digest);
     }
   } catch {
-    // Blobs that no server has stay reported.
+    // Blobs that no server has remain in the report as not repaired.
   }
-  for (const [digest, one] of damaged)
-    if (!isSmall(one) && (await fetchLarge(blobs, { digest, size: one.size }, servers)))
-      whole.add(digest);
-  return whole;
+  for (const [digest, blob] of damaged)
+    if (!isSmall(blob) && (await fetchLarge(blobs, { digest, size: blob.size }, servers)))
+      repaired.add(digest);
+  return repaired;
 }
 
 async function fetchLarge(
@@ -283,13 +287,13 @@ async function fetchLarge(
   servers: readonly string[],
 ): Promise<boolean> {
   const { signal } = new AbortController();
-  const by = {
+  const deps = {
     blobs,
     signal,
     log: openLog({ level: "silent", format: "json" }, "fsck"),
     onBytes: () => undefined,
   };
-  const content = new LargeContent(by);
+  const content = new LargeContent(deps);
   for (const server of servers) {
     // If this server fails, the next one may have the blob.
     await content

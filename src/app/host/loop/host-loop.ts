@@ -11,8 +11,8 @@ import type { HostStore } from "../store/index.ts";
 import { Inbox, type LoopInput } from "./inbox.ts";
 
 /**
- * Records that nobody waits for are synced together with later ones: after `deferMs` milliseconds at the latest, or
- * once `deferredMax` records and effects have gathered.
+ * Records that no caller waits for are synced together with later ones: after `deferMs` milliseconds at the latest, or
+ * once `deferredMax` records and effects have accumulated.
  */
 const deferMs = 20;
 const deferredMax = 1024;
@@ -28,8 +28,8 @@ export interface LoopClock {
   /** A monotonic clock. */
   readonly elapsedMs: () => number;
   /** Starts a timer. Returns a function that cancels it. */
-  readonly after: (ms: number, then: () => void) => () => void;
-  /** Resolves once all inputs that have arrived by now are pushed. */
+  readonly after: (ms: number, callback: () => void) => () => void;
+  /** Resolves once all inputs that have already arrived have been pushed. */
   readonly arrived: () => Promise<void>;
 }
 
@@ -50,14 +50,14 @@ export type LaterEffect<Effect extends HostEffect = WriterEffect> = Exclude<
   { type: LoopEffect }
 >;
 
-function isOnlyForDisk(effect: HostEffect): boolean {
+function isDeferrable(effect: HostEffect): boolean {
   return effect.type === "accepted" ? effect.batch.payloads.length === 0 : canWait[effect.type];
 }
 
 /**
- * The main loop of every host. It steps the machine with the queued inputs, makes all records durable with one sync,
- * then performs the other effects in order. So a peer never learns anything that a power failure makes this host
- * forget.
+ * The main loop of every host. Each iteration steps the state machine with the queued inputs, makes all records durable
+ * with one sync of the write-ahead log (group commit), then performs the other effects in order. A peer therefore never
+ * learns anything that this host could forget in a power failure.
  */
 export class HostLoop<
   Input extends LoopInput = HostInput,
@@ -67,16 +67,16 @@ export class HostLoop<
   readonly #store: HostStore;
   readonly #clock: LoopClock;
   readonly #perform: (effect: LaterEffect<Effect>) => void;
-  readonly #stepped: (input: Input) => void;
-  readonly #synced: (seconds: number) => void;
+  readonly #onStep: (input: Input) => void;
+  readonly #onSync: (seconds: number) => void;
   readonly #onFatal: (error: unknown) => Promise<void>;
   readonly #inbox = new Inbox<Input>();
   /**
    * Queued inputs whose callers wait for the sync. Bound: one per HTTP request that waits for a sync; removed after its
-   * turn, or when the loop stops.
+   * iteration, or when the loop stops.
    */
   readonly #awaited = new Map<Input, (isDurable: boolean) => void>();
-  /** Bound: `deferredMax` (1024) effects for `deferMs` (20 ms), then they are written. */
+  /** Bound: `deferredMax` (1024) records and effects, which are written after `deferMs` (20 ms) at the latest. */
   #deferred = new StepBuilder<HostRecord, Effect>();
   #cancelDeferred: (() => void) | undefined;
   #cancelWake: (() => void) | undefined;
@@ -92,18 +92,18 @@ export class HostLoop<
     readonly clock: LoopClock;
     /** Performs an effect. An exception stops the host. */
     readonly perform: (effect: LaterEffect<Effect>) => void;
-    /** Called after each input that the machine took. */
+    /** Called after each input that the state machine processed. */
     readonly stepped?: (input: Input) => void;
     readonly synced?: (seconds: number) => void;
-    /** Called after a storage error, a safety violation or a bug. The loop has stopped for good. */
+    /** Called after a storage error, a safety violation or a bug. The loop has stopped permanently. */
     readonly onFatal: (error: unknown) => Promise<void>;
   }) {
     this.#host = options.host;
     this.#store = options.store;
     this.#clock = options.clock;
     this.#perform = options.perform;
-    this.#stepped = options.stepped ?? (() => undefined);
-    this.#synced = options.synced ?? (() => undefined);
+    this.#onStep = options.stepped ?? (() => undefined);
+    this.#onSync = options.synced ?? (() => undefined);
     this.#onFatal = options.onFatal;
   }
 
@@ -117,7 +117,10 @@ export class HostLoop<
     if (!this.#isRunning) this.#idle = this.#run();
   }
 
-  /** Pushes an input. Resolves to true once its records are synced and its effects performed, or to false at a stop. */
+  /**
+   * Pushes an input. Resolves to true once its records are synced and its effects performed, or to false if the loop
+   * stops first.
+   */
   pushAndWait(input: Input): Promise<boolean> {
     if (this.#isStopped) return Promise.resolve(false);
     return new Promise((resolve) => {
@@ -159,7 +162,7 @@ export class HostLoop<
       while (!this.#inbox.isEmpty && !this.#isStopped) {
         // Inputs that arrive together are stepped together and share one sync.
         await this.#clock.arrived();
-        await this.#turn(this.#inbox.take());
+        await this.#runIteration(this.#inbox.take());
       }
     } catch (error) {
       this.#isStopped = true;
@@ -171,23 +174,23 @@ export class HostLoop<
     }
   }
 
-  async #turn(inputs: readonly Input[]): Promise<void> {
-    const made = this.#deferred;
+  async #runIteration(inputs: readonly Input[]): Promise<void> {
+    const pending = this.#deferred;
     for (const input of inputs) {
       const { records, effects } = this.#host.step(input, this.#clock.nowMs());
-      for (const record of records) made.records.push(record);
-      for (const effect of effects) made.effects.push(effect);
-      this.#stepped(input);
+      for (const record of records) pending.records.push(record);
+      for (const effect of effects) pending.effects.push(effect);
+      this.#onStep(input);
     }
-    if (this.#mayWait(inputs, made)) return this.#defer(made);
+    if (this.#canDefer(inputs, pending)) return this.#defer(pending);
     this.#deferred = new StepBuilder();
     this.#cancelDeferred?.();
     this.#cancelDeferred = undefined;
-    await this.#persist(made.records);
+    await this.#persist(pending.records);
     // A host that was stopped during the sync performs no further effects.
     if (this.#isStopped) return;
-    this.#writeState(made);
-    for (const effect of made.effects) this.#do(effect);
+    this.#writeState(pending);
+    for (const effect of pending.effects) this.#performEffect(effect);
     this.#settle(inputs, true);
   }
 
@@ -196,19 +199,21 @@ export class HostLoop<
     for (const record of records) this.#store.append(record);
     const startedMs = this.#clock.nowMs();
     await this.#store.sync();
-    this.#synced((this.#clock.nowMs() - startedMs) / 1000);
+    this.#onSync((this.#clock.nowMs() - startedMs) / 1000);
   }
 
   /** Writes the state of everything executed in one batch, after the sync of its records. */
   #writeState({ records, effects }: Step<HostRecord, Effect>): void {
     const writes = effects.flatMap((effect) => (effect.type === "state" ? [effect.writes] : []));
-    const hasBatches = records.some((one) => one.type === "log" && one.record.batch !== undefined);
+    const hasBatches = records.some(
+      (record) => record.type === "log" && record.record.batch !== undefined,
+    );
     if (writes.length === 0 && !hasBatches) return;
     this.#store.writeState(writes, this.#host.state, this.#host.horizon);
     this.#host.stateWritten();
   }
 
-  #do(effect: Effect): void {
+  #performEffect(effect: Effect): void {
     if (effect.type === "wake") return this.#wake(effect.atMs);
     if (effect.type === "violation")
       throw new CodedError("SAFETY_VIOLATION", `safety violation: ${effect.detail}`);
@@ -216,10 +221,10 @@ export class HostLoop<
   }
 
   /**
-   * Whether a turn can share the sync of a later one: it only recorded what others said, and nobody waits for its
-   * effects.
+   * Whether an iteration can share the sync of a later one: it only logged messages from peers, and no caller waits for
+   * its effects.
    */
-  #mayWait(inputs: readonly Input[], { records, effects }: Step<HostRecord, Effect>): boolean {
+  #canDefer(inputs: readonly Input[], { records, effects }: Step<HostRecord, Effect>): boolean {
     const isForced = inputs.some(
       (input) => input.type === "tick" || input.type === "changes-here" || this.#awaited.has(input),
     );
@@ -227,19 +232,19 @@ export class HostLoop<
       !isForced &&
       records.length + effects.length < deferredMax &&
       records.every(({ type }) => type === "log") &&
-      effects.every(isOnlyForDisk)
+      effects.every(isDeferrable)
     );
   }
 
   #defer({ records, effects }: Step<HostRecord, Effect>): void {
-    const kept = new StepBuilder<HostRecord, Effect>();
-    kept.records.push(...records);
+    const deferred = new StepBuilder<HostRecord, Effect>();
+    deferred.records.push(...records);
     for (const effect of effects) {
       if (effect.type === "wake") this.#wake(effect.atMs);
-      else kept.effects.push(effect);
+      else deferred.effects.push(effect);
     }
-    this.#deferred = kept;
-    if (kept.records.length + kept.effects.length > 0)
+    this.#deferred = deferred;
+    if (deferred.records.length + deferred.effects.length > 0)
       this.#cancelDeferred ??= this.#clock.after(deferMs, () => this.push(tick as Input));
   }
 
@@ -248,12 +253,12 @@ export class HostLoop<
    * have jumped since the timer was set.
    */
   #wake(atMs: number): void {
-    const inMs = Math.max(0, atMs - this.#clock.nowMs());
-    const dueMs = this.#clock.elapsedMs() + inMs;
+    const delayMs = Math.max(0, atMs - this.#clock.nowMs());
+    const dueMs = this.#clock.elapsedMs() + delayMs;
     if (dueMs >= this.#wakeDueMs - clockStepMs) return;
     this.#cancelWake?.();
     this.#wakeDueMs = dueMs;
-    this.#cancelWake = this.#clock.after(inMs, () => {
+    this.#cancelWake = this.#clock.after(delayMs, () => {
       this.#wakeDueMs = Number.POSITIVE_INFINITY;
       this.push(tick as Input);
     });

@@ -4,68 +4,71 @@ import type { FollowerInput, HostInput } from "../../../core/replica/index.ts";
 /** The inputs of a writer's or a follower's loop. */
 export type LoopInput = HostInput | FollowerInput;
 
-/** Inputs of this host itself, and of each peer, that one turn takes at most. The others wait for the next turn. */
-const turnMax = { own: 512, peer: 64 };
+/**
+ * Most inputs that one loop iteration takes from this host and from each peer. The rest wait for the next iteration.
+ */
+const inputsPerIterationMax = { local: 512, peer: 64 };
 
-/** A FIFO queue. `#at` is the index of the next input. */
-class Line<Input extends LoopInput> {
+/** A FIFO queue. `#head` is the index of the next input. */
+class InputQueue<Input extends LoopInput> {
   /**
-   * Bound: per peer: `peerInboxBytesMax`, then the host stops reading its socket. The host's own inputs have no limit,
-   * but each turn takes 512.
+   * Bound: `peerInboxBytesMax` per peer, after which the host stops reading that peer's socket. The host's own inputs
+   * have no limit, but each iteration takes 512.
    */
   #inputs: Input[] = [];
-  #at = 0;
+  #head = 0;
   bytes = 0;
 
   get isEmpty(): boolean {
-    return this.#at === this.#inputs.length;
+    return this.#head === this.#inputs.length;
   }
 
   push(input: Input): void {
     this.#inputs.push(input);
-    this.bytes += costOf(input);
+    this.bytes += queuedCost(input);
   }
 
-  take(most: number): Input[] {
-    const taken = this.#inputs.slice(this.#at, this.#at + most);
-    this.#at += taken.length;
-    for (const input of taken) this.bytes -= costOf(input);
+  take(max: number): Input[] {
+    const taken = this.#inputs.slice(this.#head, this.#head + max);
+    this.#head += taken.length;
+    for (const input of taken) this.bytes -= queuedCost(input);
     assert(this.bytes >= 0, "no more is taken than was put in");
     // Dropping taken inputs only once they are half of the array keeps the cost per input constant.
-    if (2 * this.#at >= this.#inputs.length) {
-      this.#inputs = this.#inputs.slice(this.#at);
-      this.#at = 0;
+    if (2 * this.#head >= this.#inputs.length) {
+      this.#inputs = this.#inputs.slice(this.#head);
+      this.#head = 0;
     }
     return taken;
   }
 }
 
 /**
- * Queues the inputs of a loop: one queue for each peer, and one for this host itself. Peers take turns, one input each,
- * so none delays another however much it sends. A frame costs its overhead in memory too, not only its length.
+ * Queues the inputs of a loop: one queue for each peer, and one for this host itself. The queues are served
+ * round-robin, one input each, so no peer delays another however much it sends. A frame is charged for its overhead in
+ * memory as well as its length.
  */
 export class Inbox<Input extends LoopInput> {
-  readonly #own = new Line<Input>();
+  readonly #local = new InputQueue<Input>();
   /** Bound: one queue per writer; it stays when the link is gone. */
-  readonly #peers = new Map<Author, Line<Input>>();
+  readonly #peers = new Map<Author, InputQueue<Input>>();
 
   get isEmpty(): boolean {
-    return this.#lines().every((line) => line.isEmpty);
+    return this.#queues().every((queue) => queue.isEmpty);
   }
 
-  #lines(): Line<Input>[] {
-    return [this.#own, ...this.#peers.values()];
+  #queues(): InputQueue<Input>[] {
+    return [this.#local, ...this.#peers.values()];
   }
 
-  #lineOf(input: Input): Line<Input> {
-    if (!("peer" in input)) return this.#own;
-    const line = this.#peers.get(input.peer) ?? new Line<Input>();
-    this.#peers.set(input.peer, line);
-    return line;
+  #queueFor(input: Input): InputQueue<Input> {
+    if (!("peer" in input)) return this.#local;
+    const queue = this.#peers.get(input.peer) ?? new InputQueue<Input>();
+    this.#peers.set(input.peer, queue);
+    return queue;
   }
 
   push(input: Input): void {
-    this.#lineOf(input).push(input);
+    this.#queueFor(input).push(input);
   }
 
   /** Bytes of a peer's queued frames, with the overhead of each frame. */
@@ -73,15 +76,15 @@ export class Inbox<Input extends LoopInput> {
     return this.#peers.get(peer)?.bytes ?? 0;
   }
 
-  /** Takes the inputs of one turn, one from each queue in rotation. Inputs of the same queue stay in order. */
+  /** Takes the inputs of one iteration, round-robin over the queues. Inputs of the same queue stay in order. */
   take(): Input[] {
-    const turns = this.#lines().map((line) =>
-      line.take(line === this.#own ? turnMax.own : turnMax.peer),
+    const batches = this.#queues().map((queue) =>
+      queue.take(queue === this.#local ? inputsPerIterationMax.local : inputsPerIterationMax.peer),
     );
     const taken: Input[] = [];
-    const longest = Math.max(...turns.map(({ length }) => length));
+    const longest = Math.max(...batches.map(({ length }) => length));
     for (let i = 0; i < longest; i++)
-      for (const inputs of turns) {
+      for (const inputs of batches) {
         const input = inputs[i];
         if (input !== undefined) taken.push(input);
       }
@@ -90,6 +93,6 @@ export class Inbox<Input extends LoopInput> {
 }
 
 /** Memory that a queued input takes. A frame costs its overhead too, however short it is (pitfall 37e). */
-function costOf(input: LoopInput): number {
+function queuedCost(input: LoopInput): number {
   return input.type === "message" ? limits.frameOverheadBytes + input.frame.length : 0;
 }

@@ -3,25 +3,30 @@ import { every, type Service } from "../../shared/async/index.ts";
 import type { HostStore } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
-/** Short enough that one answer to a follower bridges the batches since the last copy, milliseconds. */
+/**
+ * Interval in milliseconds. It is short enough that one response to a follower covers the batches since the last copy.
+ */
 const copyEveryMs = 1000;
 
-/** Keeps the copies of commit certificates up to date. The host goes on if that fails: they serve only a rebuilding. */
-export function certificateCopier(of: {
+/**
+ * Keeps the copies of commit certificates up to date. A failure is not fatal: only a rebuild of the state needs them.
+ */
+export function certificateCopier(deps: {
   readonly network: Network;
   readonly store: Pick<HostStore, "copies">;
   readonly log: Log;
 }): Service {
-  const { copies } = of.store;
+  const { copies } = deps.store;
   const stop = new AbortController();
   let running = Promise.resolve();
   let isFailing = false;
   const copy = async (): Promise<void> => {
     try {
-      await copies.update(of.network);
+      await copies.update(deps.network);
       isFailing = false;
     } catch (error) {
-      if (!isFailing) of.log.warn({ reason: String(error) }, "cannot copy certificates; retrying");
+      if (!isFailing)
+        deps.log.warn({ reason: String(error) }, "cannot copy certificates; retrying");
       isFailing = true;
     }
   };

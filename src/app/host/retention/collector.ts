@@ -21,25 +21,25 @@ export interface CollectionReport {
   readonly blobs: number;
   readonly removed: number;
   readonly removedBytes: number;
-  /** Bytes given back to the disk by packs and abandoned downloads. Removed large blobs come on top. */
+  /** Bytes freed by compacting packs and deleting abandoned downloads. Removed large blobs are not included. */
   readonly freedBytes: number;
-  /** Blobs of kept heights that were missing here, and how many of them were fetched. */
+  /** Blobs of retained heights that were missing locally, and how many of them were fetched. */
   readonly missing: number;
   readonly fetched: number;
   readonly seconds: number;
 }
 
-/** Steps of a walk until other work has its turn. */
-const stepsAtOnce = 2000;
-const removedAtOnce = 2000;
+/** Steps of a walk before it yields to the event loop. */
+const stepsPerYield = 2000;
+const removeBatchSize = 2000;
 
-/** Content that publishers upload, and that no height names yet. */
+/** Content that publishers are uploading, and that no height references yet. */
 export interface Reserved {
-  /** Whether an unfinished update that was begun here names this blob. */
+  /** Whether an unfinished update that was submitted to this host references this blob. */
   reserves(digest: Digest): boolean;
 }
 
-interface CollectorParts {
+interface CollectorDeps {
   readonly config: Pick<Config, "retain">;
   readonly verifier: Verifier;
   readonly store: { readonly blobs: BlobStore; readonly recoveredUntil: number };
@@ -53,85 +53,85 @@ interface CollectorParts {
 }
 
 /**
- * Removes content that no kept height names, while the host runs. Heights are kept if the settings say so, if they have
- * a name, or if they are not complete yet. All change lists are kept, because others execute the order from them, and
- * so is the content of unfinished updates.
+ * Online mark-and-sweep garbage collection: removes content that no retained height references. A height is retained if
+ * the settings say so, if it has a name, or if its content is not complete yet. All change lists are kept, because
+ * other hosts need them to execute past batches. So is the content of unfinished updates.
  */
 export class GarbageCollector implements Service {
-  readonly #parts: CollectorParts;
-  readonly #reserved: Reserved | undefined;
+  readonly #deps: CollectorDeps;
+  readonly #reservations: Reserved | undefined;
   readonly #stop = new AbortController();
   #running: { readonly isDry: boolean; readonly report: Promise<CollectionReport> } | undefined;
 
-  constructor(parts: CollectorParts, reserved: Reserved | undefined) {
-    this.#parts = parts;
-    this.#reserved = reserved;
+  constructor(deps: CollectorDeps, reservations: Reserved | undefined) {
+    this.#deps = deps;
+    this.#reservations = reservations;
   }
 
   start(signal: AbortSignal): void {
     signal.addEventListener("abort", () => this.#stop.abort(), { once: true });
-    const { retain } = this.#parts.config;
+    const { retain } = this.#deps.config;
     if (retain.heights === "all") return;
-    void every(retain.every_s * 1000, signal, () => this.#runQuietly());
+    void every(retain.every_s * 1000, signal, () => this.#runAndLogErrors());
   }
 
-  /** Resolves once no removal is in progress. What the next epoch needs is not known here. */
+  /** Resolves once no removal is in progress. This collector cannot know which content the next epoch needs. */
   async stop(): Promise<void> {
     this.#stop.abort();
     await this.#running?.report.catch(() => undefined);
   }
 
-  async #runQuietly(): Promise<void> {
+  async #runAndLogErrors(): Promise<void> {
     await this.run().catch((error: unknown) => {
       if (!this.#stop.signal.aborted)
-        this.#parts.log.error({ reason: String(error) }, "garbage collection failed");
+        this.#deps.log.error({ reason: String(error) }, "garbage collection failed");
     });
   }
 
   /**
-   * Collects once. A call during a collection gets the result of that one. A dry run does not count as a collection,
-   * nor the reverse: the later call waits. Rejects if it cannot determine what is needed, and once the collector stops.
+   * Runs one collection. A call during a collection shares its result. A dry run and a real one never share a result:
+   * the later call waits. Rejects if it cannot determine the live content, and after the collector has stopped.
    */
   async run({ isDry = false }: { readonly isDry?: boolean } = {}): Promise<CollectionReport> {
     while (this.#running !== undefined && this.#running.isDry !== isDry)
       await this.#running.report.catch(() => undefined);
     this.#stop.signal.throwIfAborted();
-    const end = (): void => {
+    const clearRunning = (): void => {
       this.#running = undefined;
     };
-    this.#running ??= { isDry, report: this.#collect(isDry).finally(end) };
+    this.#running ??= { isDry, report: this.#collect(isDry).finally(clearRunning) };
     return this.#running.report;
   }
 
   get #heights(): Heights {
-    const { archive, heads } = this.#parts;
+    const { archive, heads } = this.#deps;
     const newest = heads.servedHeight;
     const timeOf = (height: number): number => archive.height(height)?.tsMs ?? 0;
     return { newest, nowMs: Date.now(), at: (tsMs) => heightAt(tsMs, newest, timeOf) };
   }
 
   async #collect(isDry: boolean): Promise<CollectionReport> {
-    const { config, content, fetcher, store, metrics, log } = this.#parts;
+    const { config, content, fetcher, store, metrics, log } = this.#deps;
     const startedAt = performance.now();
     const heights = this.#heights;
-    // A host whose disk was lost may hold the last copies in its bucket, and learns only from others what they are.
+    // A host that lost its disk may have the last copies in its bucket, and must first learn from peers which are live.
     if (heights.newest === 0)
       throw new CodedError(
         "INCOMPLETE",
         "nothing is served here yet, so all content may be needed",
       );
-    if (this.#parts.role.state.commit.index < store.recoveredUntil)
+    if (this.#deps.role.state.commit.index < store.recoveredUntil)
       throw new CodedError(
         "INCOMPLETE",
         "this host is still executing its log, which may name any content; try again later",
       );
-    const kept = keptHeights(config.retain, heights, await this.#named(heights.newest));
-    if (!isDry) content.retainer.keep(kept);
-    const live = new Live(this.#parts, { kept, signal: this.#stop.signal });
+    const retained = keptHeights(config.retain, heights, await this.#namedHeights(heights.newest));
+    if (!isDry) content.retainer.keep(retained);
+    const live = new LiveSet(this.#deps, { retained, signal: this.#stop.signal });
     await live.walk();
-    // A height may have got its name after its content was removed.
+    // A height may have been named after its content was removed.
     const missing = live.missing.size;
-    const lacking = isDry ? missing : await fetcher.ifThere(live.missing);
+    const unavailable = isDry ? missing : await fetcher.ifThere(live.missing);
     const { blobs, removed, removedBytes } = await this.#remove(live, isDry);
     const freedBytes = isDry ? 0 : await store.blobs.compact();
     const seconds = (performance.now() - startedAt) / 1000;
@@ -142,24 +142,27 @@ export class GarbageCollector implements Service {
     const report = {
       heights: {
         newest: heights.newest,
-        from: kept.from,
-        more: [...kept.more].sort((a, b) => a - b),
+        from: retained.from,
+        more: [...retained.more].sort((a, b) => a - b),
       },
       blobs,
       removed,
       removedBytes,
       freedBytes,
       missing,
-      fetched: missing - lacking,
+      fetched: missing - unavailable,
       seconds,
     };
     log.info({ ...report, isDry }, "garbage collection finished");
     return report;
   }
 
-  /** Heights that have a name now. Rejects if a name cannot be read, because its height must be kept. */
-  async #named(newest: number): Promise<readonly number[]> {
-    const { archive, store } = this.#parts;
+  /**
+   * Returns the heights that currently have a name. Rejects if a name cannot be read, because its height must be
+   * retained.
+   */
+  async #namedHeights(newest: number): Promise<readonly number[]> {
+    const { archive, store } = this.#deps;
     const record = archive.height(newest);
     const tree = record && archive.entry(record, snapshotsTree, []);
     if (tree?.kind !== "directory") return [];
@@ -175,72 +178,72 @@ export class GarbageCollector implements Service {
   }
 
   async #remove(
-    live: Live,
+    live: LiveSet,
     isDry: boolean,
   ): Promise<{ readonly blobs: number; readonly removed: number; readonly removedBytes: number }> {
-    const { blobs } = this.#parts.store;
-    const done = { blobs: 0, removed: 0, removedBytes: 0 };
+    const { blobs } = this.#deps.store;
+    const totals = { blobs: 0, removed: 0, removedBytes: 0 };
     let batch: { readonly digest: Digest; readonly size: number }[] = [];
     const flush = async (): Promise<void> => {
       // No other code runs between the last check and the removal.
       while (!live.isCurrent) await live.walk();
       live.throwIfStopped();
-      const gone = batch.filter(({ digest }) => !live.has(digest) && !this.#isReserved(digest));
-      done.removed += gone.length;
-      done.removedBytes += gone.reduce((sum, { size }) => sum + size, 0);
+      const garbage = batch.filter(({ digest }) => !live.has(digest) && !this.#isReserved(digest));
+      totals.removed += garbage.length;
+      totals.removedBytes += garbage.reduce((sum, { size }) => sum + size, 0);
       batch = [];
-      if (!isDry && gone.length > 0) await blobs.remove(gone.map(({ digest }) => digest));
+      if (!isDry && garbage.length > 0) await blobs.remove(garbage.map(({ digest }) => digest));
     };
     for await (const blob of blobs.all()) {
-      done.blobs++;
+      totals.blobs++;
       if (live.has(blob.digest)) continue;
       batch.push(blob);
-      if (batch.length >= removedAtOnce) await flush();
+      if (batch.length >= removeBatchSize) await flush();
     }
     await flush();
-    return done;
+    return totals;
   }
 
   #isReserved(digest: Digest): boolean {
-    return this.#reserved?.reserves(digest) === true;
+    return this.#reservations?.reserves(digest) === true;
   }
 }
 
-/** Pause before leaves that were executed and not stored yet are read again, milliseconds. */
-const notWrittenMs = 5;
+/** Delay in milliseconds before another attempt to read leaves that were executed but not stored yet. */
+const leafRetryMs = 5;
 
-/** Hexadecimal digits of a digest that tell blobs apart. If two blobs share them, one may be kept needlessly. */
+/** Hexadecimal digits of a digest that identify a blob. If two blobs share them, one may be kept needlessly. */
 const prefixDigits = 13;
 
-/** The content that is needed. It grows while the host runs. */
-class Live {
-  readonly #parts: CollectorParts;
-  readonly #kept: Kept;
+/** The mark phase: the set of blobs that are needed. It grows while the host runs. */
+class LiveSet {
+  readonly #deps: CollectorDeps;
+  readonly #retained: Kept;
   readonly #signal: AbortSignal;
-  /** Bound: one collection: one per directory node of kept heights; a `Set` holds 16.7 million. */
+  /** Bound: one per directory node of the retained heights, for one collection; a `Set` holds 16.7 million. */
   readonly #seen = new Set<Digest>();
-  /** Bound: one collection: one number per kept file; a `Set` holds 16.7 million. */
+  /** Bound: one number per retained file, for one collection; a `Set` holds 16.7 million. */
   readonly #prefixes = new Set<number>();
-  /** Missing blobs of kept heights → their sizes, bytes. Bound: one collection: the missing content of kept heights. */
+  /** Sizes in bytes of the missing blobs. Bound: the missing content of the retained heights, for one collection. */
   readonly missing = new Map<Digest, number>();
   /**
-   * Pending update → its change list until that was read, then `read`. Bound: one collection: `pendingUpdatesMax`, and
-   * updates accepted while it runs.
+   * Maps each pending update to the digest of its change list, or to `read` once that list was read. Bound:
+   * `pendingUpdatesMax` plus the updates accepted during the collection.
    */
   readonly #pending = new Map<Digest, Digest | "read">();
-  #walked = 0;
-  #leaves = 0;
+  #walkedHeight = 0;
+  #walkedLeaves = 0;
 
   constructor(
-    parts: CollectorParts,
-    { kept, signal }: { readonly kept: Kept; readonly signal: AbortSignal },
+    deps: CollectorDeps,
+    { retained, signal }: { readonly retained: Kept; readonly signal: AbortSignal },
   ) {
-    this.#parts = parts;
-    this.#kept = kept;
+    this.#deps = deps;
+    this.#retained = retained;
     this.#signal = signal;
   }
 
-  /** Throws once the host leaves the epoch. What it needs from then on is not known here. */
+  /** Throws once the host leaves the epoch, because this set does not cover what the next epoch needs. */
   throwIfStopped(): void {
     this.#signal.throwIfAborted();
   }
@@ -254,12 +257,13 @@ class Live {
   }
 
   /**
-   * Whether everything accepted and executed so far is included. Executed heights and leaves are stored a little later.
+   * Whether everything accepted and executed so far is marked. Heights and leaves are stored shortly after their
+   * execution.
    */
   get isCurrent(): boolean {
-    const { role, store } = this.#parts;
+    const { role, store } = this.#deps;
     const { log, pending, height } = role.state;
-    if (this.#leaves < log.size || this.#walked < height) return false;
+    if (this.#walkedLeaves < log.size || this.#walkedHeight < height) return false;
     for (const id of pending.keys()) {
       const list = this.#pending.get(id);
       if (list === undefined || (list !== "read" && store.blobs.has(list))) return false;
@@ -267,62 +271,62 @@ class Live {
     return true;
   }
 
-  /** Includes everything up to the newest height. Rejects if a directory cannot be read. */
+  /** Marks everything up to the newest height. Rejects if a directory cannot be read. */
   async walk(): Promise<void> {
     this.throwIfStopped();
     await this.#walkPending();
-    const { archive, content } = this.#parts;
-    for (let next = archive.height(this.#walked + 1); next !== undefined; ) {
-      // Heights that are not complete yet are needed, kept or not.
-      const isNeeded = isKept(this.#kept, next.height) || next.height > content.height;
+    const { archive, content } = this.#deps;
+    for (let next = archive.height(this.#walkedHeight + 1); next !== undefined; ) {
+      // Incomplete heights are needed even if they are not retained.
+      const isNeeded = isKept(this.#retained, next.height) || next.height > content.height;
       if (isNeeded) await this.#walkTrees(next.trees);
-      this.#walked = next.height;
-      next = archive.height(this.#walked + 1);
+      this.#walkedHeight = next.height;
+      next = archive.height(this.#walkedHeight + 1);
     }
     await this.#walkLog();
   }
 
   async #walkTrees(trees: Digest | undefined): Promise<void> {
-    const { archive, content, store } = this.#parts;
+    const { archive, content, store } = this.#deps;
     const { blobs } = store;
     const { holding } = content.retainer;
     let steps = 0;
-    for (const met of walkTrees(archive.nodes, trees, { seen: this.#seen, holding })) {
-      if (met.kind === "damaged")
+    for (const item of walkTrees(archive.nodes, trees, { seen: this.#seen, holding })) {
+      if (item.kind === "damaged")
         throw new CodedError(
           "STORAGE_STATE_CORRUPT",
-          `the directory ${met.root} cannot be read; look with: smalti fsck --repair`,
+          `the directory ${item.root} cannot be read; look with: smalti fsck --repair`,
         );
-      if (met.kind === "file") {
-        this.#add(met.digest);
-        if (!blobs.has(met.digest)) this.missing.set(met.digest, met.size);
+      if (item.kind === "file") {
+        this.#add(item.digest);
+        if (!blobs.has(item.digest)) this.missing.set(item.digest, item.size);
       }
-      if (++steps % stepsAtOnce !== 0) continue;
+      if (++steps % stepsPerYield !== 0) continue;
       await setImmediate();
       this.throwIfStopped();
     }
   }
 
-  /** Includes the change lists of all finished updates. */
+  /** Marks the change lists of all finished updates. */
   async #walkLog(): Promise<void> {
-    const { archive, role } = this.#parts;
-    for (; this.#leaves < role.state.log.size; this.#leaves++) {
-      const stored = archive.leaf(this.#leaves);
-      if (stored === undefined) return void (await sleep(notWrittenMs));
+    const { archive, role } = this.#deps;
+    for (; this.#walkedLeaves < role.state.log.size; this.#walkedLeaves++) {
+      const stored = archive.leaf(this.#walkedLeaves);
+      if (stored === undefined) return void (await sleep(leafRetryMs));
       const leaf = decodeLeaf(stored);
       if (leaf.ok && leaf.value.kind === "update") this.#add(leaf.value.changes);
-      if (this.#leaves % stepsAtOnce === stepsAtOnce - 1) await setImmediate();
+      if (this.#walkedLeaves % stepsPerYield === stepsPerYield - 1) await setImmediate();
     }
   }
 
-  /** Includes the content of pending updates. */
+  /** Marks the content of pending updates. */
   async #walkPending(): Promise<void> {
-    for (const { id, wire } of [...this.#parts.role.state.pending.values()])
+    for (const { id, wire } of [...this.#deps.role.state.pending.values()])
       if (this.#pending.get(id) !== "read") await this.#walkUpdate(id, wire);
   }
 
   async #walkUpdate(id: Digest, wire: Uint8Array): Promise<void> {
-    const { fetcher, store, verifier } = this.#parts;
+    const { fetcher, store, verifier } = this.#deps;
     const update = readUpdate(wire, undefined, verifier);
     if (!update.ok) return;
     const { digest } = update.value.record.changes;
@@ -337,6 +341,6 @@ async function readList(lists: ChangeLists, digest: Digest): Promise<ChangeList 
   const list = await lists.read(digest).catch(() => undefined);
   if (list === undefined) return undefined;
   const changes = await runInSlices(list.read());
-  // A malformed list names no blobs.
+  // A malformed list references no blobs.
   return changes.ok ? changes.value : { tree: "", baseHeight: 0, changes: [] };
 }

@@ -17,7 +17,7 @@ import { bringTrees } from "./past-content.ts";
 import { Retainer } from "./retainer.ts";
 
 /** Finds the file at a path in the trees under `trees`. The result is a hint: an unreadable node counts as no file. */
-function fileBefore({ directories }: Pick<Archive, "directories">, trees?: Digest): Before {
+function fileLookup({ directories }: Pick<Archive, "directories">, trees?: Digest): Before {
   return (tree, path) => {
     try {
       const entry = lookup(directories, trees, [tree, ...path.split("/")]);
@@ -29,7 +29,7 @@ function fileBefore({ directories }: Pick<Archive, "directories">, trees?: Diges
   };
 }
 
-interface ContentParts {
+interface ContentManagerDeps {
   readonly settings: Pick<Config, "retain" | "mirror" | "durability">;
   readonly store: Pick<HostStore, "state" | "past"> & { readonly blobs: BlobStore };
   readonly archive: Archive;
@@ -41,60 +41,72 @@ interface ContentParts {
   readonly decryptedContent: (update: Digest) => Promise<void>;
   /** The newest executed height. */
   readonly newest: () => number;
-  /** Called when all content up to a height is here. `changes` is the change list that led to it, if there is one. */
+  /**
+   * Called when all content up to a height is stored. `changes` is the change list that produced it, if there is one.
+   */
   readonly onComplete: (height: number, changes: Digest | undefined) => void;
 }
 
-/** The content that a host keeps: fetches what is missing, and knows up to which height it is complete. */
+/** Manages a host's content: fetches what is missing, and tracks up to which height it is complete. */
 export class Content {
   readonly retainer: Retainer;
-  readonly #of: ContentParts;
+  readonly #deps: ContentManagerDeps;
   readonly #completion: Completion;
-  readonly #lost: LostBlobs;
+  readonly #lostBlobs: LostBlobs;
 
-  constructor(of: ContentParts) {
-    this.#of = of;
-    const { settings, store, archive, fetcher, errands, newest } = of;
+  constructor(deps: ContentManagerDeps) {
+    this.#deps = deps;
+    const { settings, store, archive, fetcher, errands, newest } = deps;
     const { state } = store;
     const isNew = state.get(stateKeys.complete) === undefined;
-    const hasRoom = settings.durability.room > 0;
-    const before = (trees: Digest | undefined): Before => this.before(trees);
+    const hasAdoptionQuota = settings.durability.room > 0;
+    const findFilesIn = (trees: Digest | undefined): Before => this.before(trees);
     this.retainer = new Retainer({
       retain: settings.retain,
-      holdings: new Holdings(settings.mirror.trees, state, { isNew, hasRoom }),
-      ...{ state, archive, newest, before },
+      holdings: new Holdings(settings.mirror.trees, state, { isNew, hasRoom: hasAdoptionQuota }),
+      state,
+      archive,
+      newest,
+      before: findFilesIn,
     });
     this.#completion = new Completion({
-      ...{ state, archive, fetcher, newest, before },
-      unsealed: of.decryptedContent,
+      state,
+      archive,
+      fetcher,
+      newest,
+      before: findFilesIn,
+      unsealed: deps.decryptedContent,
       retainer: this.retainer,
-      untilDone: (what, work) => errands.run(what, work),
-      wholeTrees: (height) => bringTrees({ ...this.#by, holding: this.retainer.holding }, height),
-      onComplete: of.onComplete,
+      untilDone: (name, work) => errands.run(name, work),
+      wholeTrees: (height) =>
+        bringTrees({ ...this.#backfillDeps, holding: this.retainer.holding }, height),
+      onComplete: deps.onComplete,
     });
-    this.#lost = new LostBlobs((blob, isWanted) =>
+    this.#lostBlobs = new LostBlobs((blob, isWanted) =>
       errands.run("fetch a lost blob", () => fetcher.one(blob.digest, blob.size, isWanted)),
     );
   }
 
-  get #by(): Pick<ContentParts, "archive" | "fetcher"> & { readonly blobs: BlobStore } {
-    const { archive, fetcher, store } = this.#of;
+  get #backfillDeps(): Pick<ContentManagerDeps, "archive" | "fetcher"> & {
+    readonly blobs: BlobStore;
+  } {
+    const { archive, fetcher, store } = this.#deps;
     return { archive, fetcher, blobs: store.blobs };
   }
 
-  /** Newest height up to which all content is stored here. */
+  /** Newest height up to which all content is stored locally. */
   get height(): number {
     return this.#completion.height;
   }
 
   /**
-   * Whether all content of the kept heights is stored here. A host that began with a snapshot must also have fetched the
-   * past that it keeps, as far as others have it.
+   * Whether all content of the retained heights is stored locally. A host that started from a snapshot must also have
+   * fetched the history that it retains, as far as other hosts have it.
    */
   get isWhole(): boolean {
-    const { store, newest } = this.#of;
-    const isBegun = store.state.get(stateKeys.begun) === undefined && !store.past.isComing;
-    return isBegun && this.height >= newest();
+    const { store, newest } = this.#deps;
+    const isBackfilled = store.state.get(stateKeys.begun) === undefined && !store.past.isComing;
+    return isBackfilled && this.height >= newest();
   }
 
   /** Fetches the content of new heights. */
@@ -104,21 +116,21 @@ export class Content {
 
   /** Returns a function that finds the file at a path in the trees under `trees`. */
   before(trees: Digest | undefined): Before {
-    return fileBefore(this.#of.archive, trees);
+    return fileLookup(this.#deps.archive, trees);
   }
 
   /** Fetches a missing or damaged blob from other hosts. */
   wantBlob(blob: { readonly digest: Digest; readonly size: number }): void {
-    if (this.#of.store.blobs.has(blob.digest) || !this.#lost.want(blob)) return;
-    this.#of.log.warn({ digest: blob.digest }, "a blob is missing or damaged; fetching it again");
-    this.#of.metrics.dropped.inc({ code: "BLOB_LOST" });
+    if (this.#deps.store.blobs.has(blob.digest) || !this.#lostBlobs.want(blob)) return;
+    this.#deps.log.warn({ digest: blob.digest }, "a blob is missing or damaged; fetching it again");
+    this.#deps.metrics.dropped.inc({ code: "BLOB_LOST" });
   }
 
   /**
-   * Fetches all missing content of the kept heights, as far as other hosts have it. Returns how many files of the newest
-   * complete height no host had.
+   * Fetches all missing content of the retained heights, as far as other hosts have it. Returns how many files of the
+   * newest complete height no host had.
    */
   bringKept(): Promise<number> {
-    return bringKept({ ...this.#by, retainer: this.retainer }, this.height);
+    return bringKept({ ...this.#backfillDeps, retainer: this.retainer }, this.height);
   }
 }

@@ -3,94 +3,98 @@ import { encode, fields, list, read, type Shape, text } from "../../../core/code
 import { Holding, stateKeys } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 
-interface Stored {
-  /** Patterns whose content was complete here. None stands for all trees. */
-  readonly whole: readonly string[];
-  readonly takenOn: readonly string[];
+interface StoredTrees {
+  /** Patterns whose content has been complete on this host. An empty list means all trees. */
+  readonly complete: readonly string[];
+  readonly adopted: readonly string[];
 }
 
-const storedShape: Shape<Stored> = (value, what) => {
-  const [whole, takenOn] = fields(2)(value, what);
-  const most = limits.mirroredTreesMax + limits.treesTakenOnMax;
-  const patterns = list(text(limits.grantBytesMax), most);
+const storedShape: Shape<StoredTrees> = (value, what) => {
+  const [complete, adopted] = fields(2)(value, what);
+  const patternsMax = limits.mirroredTreesMax + limits.treesTakenOnMax;
+  const patterns = list(text(limits.grantBytesMax), patternsMax);
   return {
-    whole: patterns(whole, `${what}.whole`),
-    takenOn: patterns(takenOn, `${what}.takenOn`),
+    complete: patterns(complete, `${what}.complete`),
+    adopted: patterns(adopted, `${what}.adopted`),
   };
 };
 
 /**
- * Tracks which trees a mirror holds: those in its settings, and those that it took on because too few others hold them.
- * A new tree is served once its content is complete here.
+ * Tracks which trees a host mirrors: those in its settings, and those that it adopted because they have too few copies.
+ * A new tree is served once its content is complete locally.
  */
 export class Holdings {
   readonly #configured: readonly string[];
   readonly #state: StateStore;
-  #takenOn: readonly string[];
+  #adopted: readonly string[];
   #wanted: Holding;
-  #whole: Holding;
+  #complete: Holding;
 
-  /** `isNew`: this host knows of no publication yet. `hasRoom`: it may take on trees that others lack. */
+  /**
+   * `isNew`: this host knows of no publication yet. `hasAdoptionQuota`: it may adopt trees that have too few copies.
+   */
   constructor(
     configured: readonly string[],
     state: StateStore,
-    { isNew, hasRoom }: { readonly isNew: boolean; readonly hasRoom: boolean },
+    { isNew, hasRoom: hasAdoptionQuota }: { readonly isNew: boolean; readonly hasRoom: boolean },
   ) {
     this.#configured = configured;
     this.#state = state;
     const stored = state.get(stateKeys.holding);
-    const before = stored === undefined ? undefined : read(stored, storedShape, "holding");
-    const { whole = configured, takenOn = [] } = before?.ok ? before.value : {};
-    // A mirror of all trees has these anyway.
-    this.#takenOn = configured.length === 0 || !hasRoom ? [] : takenOn;
-    this.#wanted = this.#wantedNow();
-    this.#whole = new Holding(whole);
-    const isSame = String(this.#wanted.patterns) === String(this.#whole.patterns);
-    // Garbage collection may remove what is no longer wanted, so that stops counting as complete.
+    const previous = stored === undefined ? undefined : read(stored, storedShape, "holding");
+    const { complete = configured, adopted = [] } = previous?.ok ? previous.value : {};
+    // A mirror of all trees has the adopted ones anyway.
+    this.#adopted = configured.length === 0 || !hasAdoptionQuota ? [] : adopted;
+    this.#wanted = this.#computeWanted();
+    this.#complete = new Holding(complete);
+    const isSame = String(this.#wanted.patterns) === String(this.#complete.patterns);
+    // Garbage collection may remove trees that are no longer wanted, so they stop counting as complete.
     if (isNew || (this.isWhole && !isSame)) this.arrived();
   }
 
-  #wantedNow(): Holding {
-    return new Holding([...this.#configured, ...this.#takenOn]);
+  #computeWanted(): Holding {
+    return new Holding([...this.#configured, ...this.#adopted]);
   }
 
-  /** Trees that this host must hold. */
+  /** Trees that this host must mirror. */
   get wanted(): Holding {
     return this.#wanted;
   }
 
-  /** Trees that it serves, because it has had all their content. */
+  /** Trees that this host serves, because their content has been complete. */
   get served(): Holding {
-    return this.isWhole ? this.#wanted : this.#whole;
+    return this.isWhole ? this.#wanted : this.#complete;
   }
 
   get takenOn(): readonly string[] {
-    return this.#takenOn;
+    return this.#adopted;
   }
 
-  /** Whether all wanted trees have been complete here. False while the content of a new one is being fetched. */
+  /** Whether all wanted trees have been complete. False while the content of a new one is being fetched. */
   get isWhole(): boolean {
-    if (this.#whole.isAll) return true;
-    const had = new Set(this.#whole.patterns);
-    return !this.#wanted.isAll && this.#wanted.patterns.every((pattern) => had.has(pattern));
+    if (this.#complete.isAll) return true;
+    const completePatterns = new Set(this.#complete.patterns);
+    return (
+      !this.#wanted.isAll && this.#wanted.patterns.every((pattern) => completePatterns.has(pattern))
+    );
   }
 
-  /** Adds trees to those taken on, as far as there are places. */
+  /** Adopts more trees, up to `treesTakenOnMax` in total. */
   takeOn(trees: readonly string[]): void {
-    const all = [...new Set([...this.#takenOn, ...trees])];
-    this.#takenOn = all.slice(0, limits.treesTakenOnMax);
-    this.#wanted = this.#wantedNow();
-    this.#keep();
+    const all = [...new Set([...this.#adopted, ...trees])];
+    this.#adopted = all.slice(0, limits.treesTakenOnMax);
+    this.#wanted = this.#computeWanted();
+    this.#save();
   }
 
-  /** Records that the content of all wanted trees is here. */
+  /** Records that the content of all wanted trees is stored. */
   arrived(): void {
-    this.#whole = this.#wanted;
-    this.#keep();
+    this.#complete = this.#wanted;
+    this.#save();
   }
 
-  #keep(): void {
-    const { patterns: whole } = this.#whole;
-    this.#state.write([[stateKeys.holding, encode([[...whole], [...this.#takenOn]])]]);
+  #save(): void {
+    const { patterns: complete } = this.#complete;
+    this.#state.write([[stateKeys.holding, encode([[...complete], [...this.#adopted]])]]);
   }
 }

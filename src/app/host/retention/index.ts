@@ -1,3 +1,12 @@
+/**
+ * Decides which content a host keeps, and keeps it complete. Read `content-manager.ts` (`ContentManager`) first.
+ *
+ * - Policy: `retention.ts` selects the retained heights, `mirrored-trees.ts` the trees, and `retainer.ts` applies both.
+ * - Repair: `backfill.ts`, `retained-content.ts` and `content-repair.ts` fetch missing content, and the last also
+ *   adopts trees with too few copies. `scrubber.ts` finds damaged blobs.
+ * - Garbage collection: `garbage-collector.ts` removes the blobs that no retained height references.
+ */
+
 export { certificateCopier } from "./certificate-copier.ts";
 export type { CollectionReport } from "./collector.ts";
 export { GarbageCollector } from "./collector.ts";

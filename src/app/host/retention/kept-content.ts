@@ -6,11 +6,11 @@ import { bringTrees } from "./past-content.ts";
 import type { Retainer } from "./retainer.ts";
 
 /**
- * Fetches all missing content of the kept heights, newest first, as far as other hosts have it. Returns how many files
- * of the newest height no host had.
+ * Fetches all missing content of the retained heights, newest first, as far as other hosts have it. Returns how many
+ * files of the newest height no host had.
  */
 export async function bringKept(
-  by: {
+  deps: {
     readonly archive: Archive;
     readonly fetcher: Pick<ContentFetcher, "ifThere" | "isStopped">;
     readonly blobs: Pick<BlobStore, "has">;
@@ -18,13 +18,13 @@ export async function bringKept(
   },
   newest: number,
 ): Promise<number> {
-  const { retainer, fetcher } = by;
+  const { retainer, fetcher } = deps;
   const { holding } = retainer;
   const seen = new Set<Digest>();
-  let lacking = 0;
+  let unavailableAtNewest = 0;
   for (let height = newest; height >= retainer.firstKept && !fetcher.isStopped; height--) {
-    const lacks = await bringTrees({ ...by, holding }, height, seen);
-    if (height === newest) lacking = lacks;
+    const unavailable = await bringTrees({ ...deps, holding }, height, seen);
+    if (height === newest) unavailableAtNewest = unavailable;
   }
-  return lacking;
+  return unavailableAtNewest;
 }

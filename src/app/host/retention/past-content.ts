@@ -7,13 +7,13 @@ import type { Archive } from "../store/index.ts";
 import { walkTrees } from "./walk-trees.ts";
 
 /** Blobs that are requested at once. */
-const askedAtOnce = 4096;
-/** Steps before other work gets its turn. */
-const stepsAtOnce = 2000;
+const fetchBatchSize = 4096;
+/** Steps before a walk yields to the event loop. */
+const stepsPerYield = 2000;
 
 type Verifier = Parameters<typeof readUpdate>[2];
 
-interface Bringing {
+interface BackfillDeps {
   readonly archive: Archive;
   readonly blobs: Pick<BlobStore, "has">;
   readonly fetcher: Pick<ContentFetcher, "ifThere" | "isStopped">;
@@ -26,42 +26,42 @@ interface Bringing {
  * what changed. Rejects if a directory cannot be read.
  */
 export async function bringTrees(
-  { archive, blobs, fetcher, holding }: Bringing,
+  { archive, blobs, fetcher, holding }: BackfillDeps,
   height: number,
-  /** Bound: one call: the directories of one height. */
+  /** Bound: the directories of one height; the default set lives for one call. */
   seen: Set<Digest> = new Set(),
 ): Promise<number> {
   let missing = new Map<Digest, number>();
-  let [steps, lacking] = [0, 0];
-  for (const met of walkTrees(archive.nodes, archive.height(height)?.trees, { seen, holding })) {
-    if (met.kind === "damaged")
+  let [steps, unavailable] = [0, 0];
+  for (const item of walkTrees(archive.nodes, archive.height(height)?.trees, { seen, holding })) {
+    if (item.kind === "damaged")
       throw new CodedError(
         "STORAGE_STATE_CORRUPT",
-        `directory ${met.root} cannot be read; check this host with: smalti fsck --repair`,
+        `directory ${item.root} cannot be read; check this host with: smalti fsck --repair`,
       );
-    if (met.kind === "file" && !blobs.has(met.digest)) missing.set(met.digest, met.size);
-    if (++steps % stepsAtOnce === 0) await setImmediate();
-    if (missing.size < askedAtOnce) continue;
-    lacking += await fetcher.ifThere(missing);
+    if (item.kind === "file" && !blobs.has(item.digest)) missing.set(item.digest, item.size);
+    if (++steps % stepsPerYield === 0) await setImmediate();
+    if (missing.size < fetchBatchSize) continue;
+    unavailable += await fetcher.ifThere(missing);
     missing = new Map();
   }
-  return lacking + (await fetcher.ifThere(missing));
+  return unavailable + (await fetcher.ifThere(missing));
 }
 
 /**
- * Fetches the missing change lists that the first `size` leaves of the log name, as far as other hosts have them.
- * Others need them to execute the order.
+ * Fetches the missing change lists that the first `size` leaves of the transparency log reference, as far as other
+ * hosts have them. Followers need them to execute past batches.
  */
 export async function bringLists(
-  { archive, blobs, fetcher }: Omit<Bringing, "holding">,
+  { archive, blobs, fetcher }: Omit<BackfillDeps, "holding">,
   size: number,
   verifier: Verifier,
 ): Promise<void> {
   let missing = new Map<Digest, number>();
   for (let index = 0; index < size && !fetcher.isStopped; index++) {
-    const list = listAt(archive, index, verifier);
+    const list = changeListAt(archive, index, verifier);
     if (list !== undefined && !blobs.has(list.digest)) missing.set(list.digest, list.bytes);
-    if (index % stepsAtOnce === stepsAtOnce - 1) await setImmediate();
+    if (index % stepsPerYield === stepsPerYield - 1) await setImmediate();
     if (missing.size < limits.fetchRefsMax) continue;
     await fetcher.ifThere(missing);
     missing = new Map();
@@ -69,7 +69,7 @@ export async function bringLists(
   await fetcher.ifThere(missing);
 }
 
-function listAt(
+function changeListAt(
   archive: Archive,
   index: number,
   verifier: Verifier,

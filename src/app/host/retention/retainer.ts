@@ -11,14 +11,17 @@ import { decodeKept, encodeKept, isKept, type Kept, keptFrom } from "./retention
 /** Decides which past content a host keeps, and which it still has to fetch. */
 export class Retainer {
   readonly #retain: Config["retain"];
-  /** Trees whose content this host holds. Of all others it has only the directories. */
+  /** Trees whose content this host mirrors. For all other trees it has only the directories. */
   readonly holdings: Holdings;
   readonly #state: StateStore;
   readonly #archive: Archive;
   readonly #newest: () => number;
-  readonly #before: (trees: Digest | undefined) => Before;
-  /** Bound: days and months of the settings, and one per name in the tree `snapshots`; replaced at each collection. */
-  #kept: Kept;
+  readonly #fileLookup: (trees: Digest | undefined) => Before;
+  /**
+   * Bound: one height per configured day and month, and one per name in the tree `snapshots`; each garbage collection
+   * replaces it.
+   */
+  #retained: Kept;
 
   constructor(options: {
     readonly retain: Config["retain"];
@@ -34,21 +37,21 @@ export class Retainer {
     this.#state = options.state;
     this.#archive = options.archive;
     this.#newest = options.newest;
-    this.#before = options.before;
-    this.#kept = decodeKept(options.state.get(stateKeys.kept));
+    this.#fileLookup = options.before;
+    this.#retained = decodeKept(options.state.get(stateKeys.kept));
   }
 
-  /** Trees whose content this host must hold. */
+  /** Trees whose content this host must mirror. */
   get holding(): Holding {
     return this.holdings.wanted;
   }
 
-  /** Whether this host promises the content of a height, as of the last garbage collection. */
+  /** Whether this host guarantees the content of a height, as of the last garbage collection. */
   keeps(height: number): boolean {
-    return isKept(this.#kept, height);
+    return isKept(this.#retained, height);
   }
 
-  /** Height from which on all heights are kept, by the present settings and time. */
+  /** First height from which all heights are retained, by the current settings and time. */
   get firstKept(): number {
     const newest = this.#newest();
     const at = (tsMs: number): number => heightAt(tsMs, newest, (height) => this.#timeOf(height));
@@ -59,39 +62,40 @@ export class Retainer {
     return this.#archive.height(height)?.tsMs ?? 0;
   }
 
-  /** Replaces the kept heights. The content of all others may go from now on. */
-  keep(kept: Kept): void {
-    this.#kept = kept;
-    this.#state.write([[stateKeys.kept, encodeKept(kept)]]);
+  /** Replaces the retained heights. From now on, the content of all others may be removed. */
+  keep(retained: Kept): void {
+    this.#retained = retained;
+    this.#state.write([[stateKeys.kept, encodeKept(retained)]]);
   }
 
   /**
-   * Returns which files of a height must be fetched, compared with the first kept height from there on and with the
-   * newest one. `yes` if both still have the file, `if-there` if only the kept one does, `no` if the kept one does not.
+   * Returns a function that decides whether a file of `height` must be fetched. It compares with the first retained
+   * height at or after `height`, and with the newest height: `yes` if both still have the file, `if-there` if only the
+   * retained one does, `no` if the retained one does not.
    */
   needAt(height: number): Need {
-    let look: Need = () => "yes";
-    let lookedAt: number | undefined;
-    // This is called for every file. What all files share is computed once for each newest height.
+    let need: Need = () => "yes";
+    let computedForHeight: number | undefined;
+    // This runs for every file, so the part that all files share is computed once per newest height.
     return (tree, path, digest) => {
       if (!this.holding.has(tree, path)) return "no";
       const newest = this.#newest();
-      if (newest !== lookedAt) look = this.#needAt(height, newest);
-      lookedAt = newest;
-      return look(tree, path, digest);
+      if (newest !== computedForHeight) need = this.#needAt(height, newest);
+      computedForHeight = newest;
+      return need(tree, path, digest);
     };
   }
 
   #needAt(height: number, newest: number): Need {
-    const kept = Math.max(height, this.firstKept);
+    const retained = Math.max(height, this.firstKept);
     // A height still has everything that it published itself.
-    if (kept === newest && height === newest) return () => "yes";
-    const hasAt = (when: number): ((...of: Parameters<Need>) => boolean) => {
-      if (when === height) return () => true;
-      const before = this.#before(this.#archive.height(when)?.trees);
-      return (tree, path, digest) => before(tree, path) === digest;
+    if (retained === newest && height === newest) return () => "yes";
+    const hasAt = (otherHeight: number): ((...file: Parameters<Need>) => boolean) => {
+      if (otherHeight === height) return () => true;
+      const findFile = this.#fileLookup(this.#archive.height(otherHeight)?.trees);
+      return (tree, path, digest) => findFile(tree, path) === digest;
     };
-    const [isKept, isNewest] = [hasAt(kept), hasAt(newest)];
-    return (...of) => (isKept(...of) ? (isNewest(...of) ? "yes" : "if-there") : "no");
+    const [isInRetained, isInNewest] = [hasAt(retained), hasAt(newest)];
+    return (...file) => (isInRetained(...file) ? (isInNewest(...file) ? "yes" : "if-there") : "no");
   }
 }

@@ -1,22 +1,22 @@
 import { encode, fields, list, natural, read, type Shape } from "../../../core/codec/index.ts";
 import type { Config } from "../config/index.ts";
 
-/** The heights whose content a host keeps. It keeps the directories of all heights. */
+/** The heights whose content a host retains. It keeps the directories of all heights. */
 export interface Kept {
-  /** All heights from this one on are kept. */
+  /** All heights from this one on are retained. */
   readonly from: number;
-  /** Single heights before `from` that are kept too. */
+  /** Individual heights before `from` that are retained too. */
   readonly more: ReadonlySet<number>;
 }
 
 export const keepsAll: Kept = { from: 1, more: new Set() };
 
-/** Whether the content of a height is kept. */
+/** Whether the content of a height is retained. */
 export function isKept({ from, more }: Kept, height: number): boolean {
   return height >= from || more.has(height);
 }
 
-/** The heights to which the settings are applied. */
+/** The published heights and their times, to which the retention settings are applied. */
 export interface Heights {
   readonly newest: number;
   readonly nowMs: number;
@@ -28,8 +28,8 @@ const unitMs = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const;
 const dayMs = 86_400_000;
 
 /**
- * Returns the height from which on all heights are kept. If the setting is a time span, that is the height which was
- * the newest at its start.
+ * Returns the first height from which all heights are retained. If the setting is a duration, that is the height which
+ * was the newest that long ago.
  */
 export function keptFrom({ heights }: Config["retain"], { newest, nowMs, at }: Heights): number {
   const [, count = "", unit] = /^(\d+)([smhd])?$/.exec(heights) ?? [];
@@ -41,7 +41,7 @@ export function keptFrom({ heights }: Config["retain"], { newest, nowMs, at }: H
   return Math.max(1, Math.min(from, newest));
 }
 
-/** Returns the kept heights: all recent ones, the last one of each recent day and month, and those with a name. */
+/** Returns the retained heights: all recent ones, the last one of each recent day and month, and those with a name. */
 export function keptHeights(
   retain: Config["retain"],
   heights: Heights,
@@ -65,7 +65,7 @@ export function encodeKept({ from, more }: Kept): Uint8Array {
   return encode([from, [...more].sort((a, b) => a - b)]);
 }
 
-const keptShape: Shape<Kept> = (value, what) => {
+const retainedShape: Shape<Kept> = (value, what) => {
   const [from, more] = fields(2)(value, what);
   return {
     from: natural()(from, `${what}.from`),
@@ -73,8 +73,8 @@ const keptShape: Shape<Kept> = (value, what) => {
   };
 };
 
-/** Decodes what {@link encodeKept} wrote. Without a valid value, all heights are kept. */
+/** Decodes what {@link encodeRetained} wrote. Without a valid value, all heights are retained. */
 export function decodeKept(stored: Uint8Array | undefined): Kept {
-  const kept = stored === undefined ? undefined : read(stored, keptShape, "kept heights");
-  return kept?.ok === true ? kept.value : keepsAll;
+  const decoded = stored === undefined ? undefined : read(stored, retainedShape, "kept heights");
+  return decoded?.ok === true ? decoded.value : keepsAll;
 }

@@ -20,11 +20,11 @@ import type { Log } from "../telemetry/index.ts";
 import type { Content } from "./content.ts";
 import { walkTrees } from "./walk-trees.ts";
 
-/** For this long after a search for missing content, further reports start no new one, milliseconds. */
-const lookEveryMs = 600_000;
-const stepsAtOnce = 2000;
+/** Minimum interval in milliseconds between a scan for missing content and one that a report triggers. */
+const scanIntervalMs = 600_000;
+const stepsPerYield = 2000;
 
-interface UpkeepParts {
+interface ContentRepairDeps {
   /** The group in the newest epoch that this host knows. */
   readonly newest: Network;
   readonly verifier: Verifier;
@@ -36,35 +36,35 @@ interface UpkeepParts {
   readonly fetcher: ContentFetcher;
   readonly errands: Errands;
   readonly neighbours: Neighbours;
-  /** Returns the writers' reports on their audits, as far as they are available. */
+  /** Returns the writers' audit reports that are available. */
   readonly reports: () => Promise<readonly AuditReport[]>;
   readonly log: Log;
 }
 
 /**
- * Keeps content from getting lost. Fetches what this host should have and lacks, and takes on trees that too few other
- * hosts hold, if the operator gave room for them.
+ * Protects content against loss. Fetches content that this host should have but lacks, and adopts trees that have too
+ * few copies, if the operator configured a quota for them.
  */
 export class Upkeep implements Service {
-  readonly #parts: UpkeepParts;
+  readonly #deps: ContentRepairDeps;
   #running: Promise<void> | undefined;
-  #lookedMs = Number.NEGATIVE_INFINITY;
-  /** Trees that lacked copies at the last look. Bound: the trees of the network. */
-  #lacking: ReadonlySet<string> = new Set();
+  #lastScanMs = Number.NEGATIVE_INFINITY;
+  /** Trees that had too few copies at the last check. Bound: the trees of the network. */
+  #underReplicated: ReadonlySet<string> = new Set();
 
-  constructor(parts: UpkeepParts) {
-    this.#parts = parts;
+  constructor(deps: ContentRepairDeps) {
+    this.#deps = deps;
   }
 
   start(signal: AbortSignal): void {
-    const { content, config } = this.#parts;
+    const { content, config } = this.#deps;
     const { holding, holdings } = content.retainer;
     const { copies, room, audit_every_s: everyS } = config.durability;
-    if (!holdings.isWhole) this.#look();
+    if (!holdings.isWhole) this.#startScan();
     if (copies === 0 || room === 0 || holding.isAll) return;
     void every(everyS * 1000, signal, () =>
-      this.#takeOn().catch((error: unknown) =>
-        this.#parts.log.warn({ reason: String(error) }, "cannot tell which trees need more copies"),
+      this.#adoptTrees().catch((error: unknown) =>
+        this.#deps.log.warn({ reason: String(error) }, "cannot tell which trees need more copies"),
       ),
     );
   }
@@ -73,29 +73,29 @@ export class Upkeep implements Service {
     await this.#running;
   }
 
-  /** Takes a report that content is missing here. More may be missing, so this starts a search for all of it. */
+  /** Reports that some content is missing locally. More may be missing, so this starts a full scan. */
   miss(): void {
-    if (performance.now() < this.#lookedMs + lookEveryMs) return;
-    this.#parts.log.warn({}, "some content is missing; searching for all that is");
-    this.#look();
+    if (performance.now() < this.#lastScanMs + scanIntervalMs) return;
+    this.#deps.log.warn({}, "some content is missing; searching for all that is");
+    this.#startScan();
   }
 
-  #look(): void {
-    this.#lookedMs = performance.now();
-    this.#running ??= this.#bring().finally(() => {
+  #startScan(): void {
+    this.#lastScanMs = performance.now();
+    this.#running ??= this.#fetchMissing().finally(() => {
       this.#running = undefined;
     });
   }
 
-  async #bring(): Promise<void> {
-    const { content, errands, fetcher, log } = this.#parts;
+  async #fetchMissing(): Promise<void> {
+    const { content, errands, fetcher, log } = this.#deps;
     const { holdings } = content.retainer;
     await errands.run("fetch missing content", async () => {
       const { wanted } = holdings;
-      const lacking = await content.bringKept();
+      const unavailable = await content.bringKept();
       if (fetcher.isStopped) return;
-      if (lacking > 0)
-        throw new CodedError("INCOMPLETE", `no host has ${lacking} files that should be here`);
+      if (unavailable > 0)
+        throw new CodedError("INCOMPLETE", `no host has ${unavailable} files that should be here`);
       if (wanted !== holdings.wanted)
         throw new CodedError("INCOMPLETE", "the list of trees to hold has grown");
       if (!holdings.isWhole) log.info({ trees: wanted.patterns }, "now holding these trees");
@@ -103,68 +103,69 @@ export class Upkeep implements Service {
     });
   }
 
-  // ── trees that others lack ──
+  // ── adopting under-replicated trees ──
 
-  /** Unused bytes of the room for trees that this host takes on. */
-  async #roomLeft(): Promise<number> {
-    const { content, config } = this.#parts;
-    const sizes = content.retainer.holdings.takenOn.map((tree) => this.#sizeOf(tree));
+  /** Returns the unused bytes of the quota for adopted trees. */
+  async #remainingQuota(): Promise<number> {
+    const { content, config } = this.#deps;
+    const sizes = content.retainer.holdings.takenOn.map((tree) => this.#measureTree(tree));
     const used = (await Promise.all(sizes)).reduce((sum, bytes) => sum + bytes, 0);
     return Math.max(0, config.durability.room - used);
   }
 
-  async #takeOn(): Promise<void> {
-    const { archive, content, heads, config, nodeKey, neighbours, log } = this.#parts;
+  async #adoptTrees(): Promise<void> {
+    const { archive, content, heads, config, nodeKey, neighbours, log } = this.#deps;
     const { holdings } = content.retainer;
     if (this.#running !== undefined || !holdings.isWhole) return;
-    const room = await this.#roomLeft();
-    neighbours.room = room;
+    const quotaBytes = await this.#remainingQuota();
+    neighbours.room = quotaBytes;
     const mirrors = await this.#mirrors();
     if (mirrors === undefined) return;
     const { copies } = config.durability;
     const names = archive.directories.list(archive.height(heads.servedHeight)?.trees);
-    const by = { mirrors, copies, room };
+    const options = { mirrors, copies, room: quotaBytes };
     const self = { key: nodeKey.publicKey, holding: holdings.wanted };
-    // First without sizes: few trees lack copies, and only those have to be measured.
-    const lacking = treesToTakeOn(
+    // The first pass ignores sizes: few trees lack copies, and only those have to be measured.
+    const underReplicated = treesToTakeOn(
       names.map(({ name }) => ({ tree: name, bytes: 0 })),
-      { ...by, self },
+      { ...options, self },
     );
     const trees = [];
-    for (const tree of lacking) trees.push({ tree, bytes: await this.#sizeOf(tree) });
-    // Only trees that lacked copies at the last look too, because mirrors come and go.
-    const before = this.#lacking;
-    this.#lacking = new Set(lacking);
-    const taken = treesToTakeOn(
-      trees.filter(({ tree }) => before.has(tree)),
-      { ...by, self },
+    for (const tree of underReplicated) trees.push({ tree, bytes: await this.#measureTree(tree) });
+    // Mirrors come and go, so a tree is adopted only if it also lacked copies at the previous check.
+    const previous = this.#underReplicated;
+    this.#underReplicated = new Set(underReplicated);
+    const adopted = treesToTakeOn(
+      trees.filter(({ tree }) => previous.has(tree)),
+      { ...options, self },
     );
-    if (taken.length === 0) return;
-    log.info({ trees: taken, copies }, "too few others hold these trees: taking them on");
-    holdings.takeOn(taken);
-    this.#look();
+    if (adopted.length === 0) return;
+    log.info({ trees: adopted, copies }, "too few others hold these trees: taking them on");
+    holdings.takeOn(adopted);
+    this.#startScan();
   }
 
   /**
-   * Returns the audited mirrors; `undefined` while fewer than a quorum of writers know of a mirror that holds anything.
+   * Returns the audited mirrors; `undefined` while fewer than a quorum of writers know of a mirror that stores
+   * anything.
    */
   async #mirrors(): Promise<readonly AuditedMirror[] | undefined> {
-    const { newest: network, verifier } = this.#parts;
-    const reports = await this.#parts.reports();
+    const { newest: network, verifier } = this.#deps;
+    const reports = await this.#deps.reports();
     const audited = reports.filter(({ rows }) => rows.some(({ isHeld }) => isHeld));
     if (audited.length < network.quorum) return undefined;
     return auditedMirrors(audited, { network, verifier });
   }
 
   /** Bytes of a tree's files at the newest served height. A file counts once for each of its paths. */
-  async #sizeOf(tree: string): Promise<number> {
-    const { archive, heads } = this.#parts;
+  async #measureTree(tree: string): Promise<number> {
+    const { archive, heads } = this.#deps;
     const holding = new Holding([tree]);
     const trees = archive.height(heads.servedHeight)?.trees;
     let [bytes, steps] = [0, 0];
-    for (const met of walkTrees(archive.nodes, trees, { seen: new Set(), holding })) {
-      if (met.kind === "file") bytes += met.size;
-      if (++steps % stepsAtOnce === 0) await setImmediate();
+    for (const item of walkTrees(archive.nodes, trees, { seen: new Set(), holding })) {
+      if (item.kind === "file") bytes += item.size;
+      if (++steps % stepsPerYield === 0) await setImmediate();
     }
     return bytes;
   }

@@ -12,26 +12,29 @@ export interface Other {
   readonly http: string;
 }
 
-/** What a participant wants, and with whom. */
+/** The plan, the participants and the schedule of a genesis ceremony. */
 export interface CeremonyOptions {
-  /** What all participants must want alike. */
+  /** The options that must be identical for all participants. */
   readonly plan: Readonly<Record<string, unknown>>;
   readonly signer: Signer;
   readonly verifier: Verifier;
   readonly others: readonly Other[];
   readonly listen: { readonly host: string; readonly port: number };
-  /** Name of this part, if the same people agree on several things one after the other. Some may be faster. */
+  /**
+   * Name of this phase, if the same participants run several agreements in sequence. It keeps the messages of faster
+   * participants apart.
+   */
   readonly part?: string;
   /** When the first round begins, POSIX milliseconds, and how long each lasts. */
   readonly startMs: number;
   readonly roundMs: number;
-  /** What this participant says for itself, in the ceremony with this identity. */
+  /** Returns this participant's own input for the ceremony with the given id. */
   readonly value: (ceremony: Digest) => Uint8Array;
-  /** Is told at once of others with other options or clocks, or without an answer. */
+  /** Called immediately if a participant has other options, has a skewed clock, or does not respond. */
   readonly onProblem: (problem: Error) => void;
 }
 
-/** What all honest participants end with. */
+/** The result, which is the same for all honest participants. */
 export interface Agreed {
   readonly decisions: ReadonlyMap<PublicKey, Decision>;
   readonly rounds: number;
@@ -39,13 +42,13 @@ export interface Agreed {
   readonly ceremony: Digest;
 }
 
-const root = "/agree";
-/** Time for one question, milliseconds. */
+const basePath = "/agree";
+/** Timeout of one request, milliseconds. */
 const timeoutMs = 2000;
 
 /**
- * Takes part in a ceremony over HTTP. Waits for all others until it begins, and compares their plans and clocks. Throws
- * OTHER_PLAN, CLOCK_WRONG, NO_SERVER.
+ * Takes part in a genesis ceremony over HTTP. Until the start time it waits for the other participants, and compares
+ * their plans and clocks with its own. Throws OTHER_PLAN, CLOCK_WRONG, NO_SERVER.
  */
 export async function holdCeremony(options: CeremonyOptions): Promise<Agreed> {
   const { signer, verifier, startMs, roundMs } = options;
@@ -53,35 +56,35 @@ export async function holdCeremony(options: CeremonyOptions): Promise<Agreed> {
   const plan = { ...options.plan, startMs, roundMs, participants: keys };
   const id = sha256(Buffer.from(JSON.stringify(plan))) as Digest;
   const faults = Math.floor((keys.length - 1) / 3);
-  const path = options.part === undefined ? root : `${root}/${options.part}`;
+  const path = options.part === undefined ? basePath : `${basePath}/${options.part}`;
   const value = options.value(id);
   const others = options.others.map(({ key, http }) => ({ key, http: `${http}${path}` }));
   const participant = new Participant({ id, keys, faults }, { signer, verifier, value });
   const server = createServer({ connectionsCheckingInterval: 500 }, (request, response) => {
-    answer(request, response, { plan, participant, path }).catch(() => response.destroy());
+    handleRequest(request, response, { plan, participant, path }).catch(() => response.destroy());
   });
   server.maxConnections = 16 * keys.length;
-  // Strangers must not hold these for long.
+  // Unauthenticated clients must not occupy these connections for long.
   server.requestTimeout = timeoutMs;
   server.headersTimeout = timeoutMs;
   server.listen(options.listen.port, options.listen.host);
   await once(server, "listening");
   try {
     const problems: Error[] = [];
-    const met = others.map((other) =>
-      meet(other, { plan, startMs, roundMs }).catch((problem: Error) => {
+    const checks = others.map((peer) =>
+      awaitPeer(peer, { plan, startMs, roundMs }).catch((problem: Error) => {
         problems.push(problem);
         options.onProblem(problem);
       }),
     );
-    await Promise.all(met);
-    // A few of the others may lie about what they want, and must not keep this one from taking part.
+    await Promise.all(checks);
+    // Up to `faults` participants may lie about their plan, and must not keep this one from taking part.
     if (problems.length > faults) {
-      // The others learn of it only while this one answers.
+      // The others can detect the mismatch only while this server still responds.
       await sleep(Math.max(0, startMs - Date.now()));
       throw problems[0];
     }
-    return { ...(await play(participant, { keys, startMs, roundMs, others })), ceremony: id };
+    return { ...(await runRounds(participant, { keys, startMs, roundMs, others })), ceremony: id };
   } finally {
     await close(server);
   }
@@ -94,32 +97,32 @@ async function close(server: Server): Promise<void> {
   await closed;
 }
 
-async function answer(
+async function handleRequest(
   request: IncomingMessage,
   response: ServerResponse,
   { plan, participant, path }: { readonly plan: object; participant: Participant; path: string },
 ): Promise<void> {
-  const tell = (status: number, body: object): void => {
+  const respond = (status: number, body: object): void => {
     response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
   };
-  if (request.url !== path) return tell(404, { code: "NOT_FOUND", message: `see ${path}` });
-  if (request.method !== "POST") return tell(200, { plan, nowMs: Date.now() });
-  const heard = participant.hear(await readAll(request, bundleBytesMax + 128, path));
-  if (heard.ok) return tell(200, {});
-  tell(400, { code: heard.error.code, message: heard.error.detail });
+  if (request.url !== path) return respond(404, { code: "NOT_FOUND", message: `see ${path}` });
+  if (request.method !== "POST") return respond(200, { plan, nowMs: Date.now() });
+  const received = participant.hear(await readAll(request, bundleBytesMax + 128, path));
+  if (received.ok) return respond(200, {});
+  respond(400, { code: received.error.code, message: received.error.detail });
 }
 
-/** Waits until another participant answers, and compares what it wants. */
-async function meet(
+/** Waits until another participant responds, and compares its plan and clock. */
+async function awaitPeer(
   { http }: Other,
   { plan, startMs, roundMs }: Pick<CeremonyOptions, "plan" | "startMs" | "roundMs">,
 ): Promise<void> {
   for (;;) {
-    const askedMs = Date.now();
-    const leftMs = Math.min(timeoutMs, Math.max(100, startMs - askedMs));
-    const by = { timeoutMs: leftMs, deadlineMs: leftMs };
-    const said = await askFields(http, by).catch(() => undefined);
-    if (said !== undefined) return compare(http, { said, askedMs, plan, roundMs });
+    const sentMs = Date.now();
+    const remainingMs = Math.min(timeoutMs, Math.max(100, startMs - sentMs));
+    const options = { timeoutMs: remainingMs, deadlineMs: remainingMs };
+    const response = await askFields(http, options).catch(() => undefined);
+    if (response !== undefined) return checkPlanAndClock(http, { response, sentMs, plan, roundMs });
     if (Date.now() > startMs)
       throw new CodedError(
         "NO_SERVER",
@@ -129,35 +132,35 @@ async function meet(
   }
 }
 
-function compare(
+function checkPlanAndClock(
   http: string,
-  of: {
-    readonly said: Readonly<Record<string, unknown>>;
-    readonly askedMs: number;
+  exchange: {
+    readonly response: Readonly<Record<string, unknown>>;
+    readonly sentMs: number;
     readonly plan: Readonly<Record<string, unknown>>;
     readonly roundMs: number;
   },
 ): void {
-  const theirs = Object(of.said["plan"]) as Record<string, unknown>;
-  const names = Object.keys(of.plan).filter(
-    (name) => JSON.stringify(theirs[name]) !== JSON.stringify(of.plan[name]),
+  const peerPlan = Object(exchange.response["plan"]) as Record<string, unknown>;
+  const differing = Object.keys(exchange.plan).filter(
+    (name) => JSON.stringify(peerPlan[name]) !== JSON.stringify(exchange.plan[name]),
   );
-  if (names.length > 0)
+  if (differing.length > 0)
     throw new CodedError(
       "OTHER_PLAN",
-      `${http} was started with other options: ${names.join(", ")}; all must be the same everywhere`,
+      `${http} was started with other options: ${differing.join(", ")}; all must be the same everywhere`,
     );
-  const middleMs = (of.askedMs + Date.now()) / 2;
-  const aheadMs = Number(of.said["nowMs"]) - middleMs;
-  if (Math.abs(aheadMs) < of.roundMs / 4) return;
+  const middleMs = (exchange.sentMs + Date.now()) / 2;
+  const aheadMs = Number(exchange.response["nowMs"]) - middleMs;
+  if (Math.abs(aheadMs) < exchange.roundMs / 4) return;
   throw new CodedError(
     "CLOCK_WRONG",
     `the clock of ${http} is ${(aheadMs / 1000).toFixed(1)} s ahead of this one; set the wrong one right, or use longer rounds`,
   );
 }
 
-/** Plays rounds until all is decided. */
-async function play(
+/** Runs rounds until every participant's value is decided. */
+async function runRounds(
   participant: Participant,
   {
     keys,
@@ -166,18 +169,18 @@ async function play(
     others,
   }: Pick<CeremonyOptions, "startMs" | "roundMs" | "others"> & { keys: readonly PublicKey[] },
 ): Promise<Omit<Agreed, "ceremony">> {
-  // Nobody who sets the clock now can disturb the rounds.
+  // The monotonic clock keeps a change of the wall clock from disturbing the rounds.
   const beginMs = startMs - Date.now() + performance.now();
-  const until = (ms: number): Promise<unknown> => sleep(Math.max(0, ms - performance.now()));
-  const say = async (untilMs: number): Promise<void> => {
+  const sleepUntil = (ms: number): Promise<unknown> => sleep(Math.max(0, ms - performance.now()));
+  const broadcast = async (untilMs: number): Promise<void> => {
     const body = participant.message();
     if (body !== undefined)
       await Promise.all(others.map(({ http }) => send(http, { body, untilMs })));
   };
-  await until(beginMs);
+  await sleepUntil(beginMs);
   for (let endMs = beginMs + roundMs; ; endMs += roundMs) {
-    void say(endMs - roundMs / 2);
-    await until(endMs);
+    void broadcast(endMs - roundMs / 2);
+    await sleepUntil(endMs);
     participant.end();
     if (participant.isCutOff)
       throw new CodedError(
@@ -186,17 +189,17 @@ async function play(
       );
     const { decisions, round } = participant;
     if (decisions === undefined) continue;
-    // Others may need to hear why.
-    await say(endMs + roundMs / 2);
-    const all = keys.flatMap((key, i) => {
-      const one = decisions[i];
-      return one === undefined ? [] : [[key, one] as const];
+    // The others may need this last message to reach the same decision.
+    await broadcast(endMs + roundMs / 2);
+    const entries = keys.flatMap((key, i) => {
+      const decision = decisions[i];
+      return decision === undefined ? [] : [[key, decision] as const];
     });
-    return { decisions: new Map(all), rounds: round - 1 };
+    return { decisions: new Map(entries), rounds: round - 1 };
   }
 }
 
-/** Sends a message, and tries again until it arrives, or is refused. */
+/** Sends a message, and retries until it is accepted or rejected, or until `untilMs`. */
 async function send(
   http: string,
   { body, untilMs }: { readonly body: Uint8Array; readonly untilMs: number },

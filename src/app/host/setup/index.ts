@@ -1,3 +1,10 @@
+/**
+ * Creates hosts and networks. `setup.ts` (read it first) creates a home directory with its keys
+ * (`createHome`), and a whole test network on loopback (`createTestnet`), with free ports from
+ * `ports.ts`. `ceremony.ts` runs the genesis ceremony, in which operators agree on a genesis over HTTP
+ * by the protocol of `core/agreement`.
+ */
+
 export { type Agreed, type CeremonyOptions, holdCeremony, type Other } from "./ceremony.ts";
 export {
   checkedGenesis,

@@ -9,13 +9,19 @@ const sliceCount = 44;
 const slicePorts = Math.floor((range.to - range.from) / sliceCount);
 const triesMax = 4 * slicePorts;
 
-/** Tries to listen; false if the address is in use. With `goesOn` the socket stays open as long as the process. */
-async function listens(at: ListenOptions, { goesOn }: { goesOn: boolean }): Promise<boolean> {
+/**
+ * Tries to listen, and returns false if the address is in use. With `keepOpen`, the socket stays open until the process
+ * ends.
+ */
+async function tryListen(
+  address: ListenOptions,
+  { keepOpen }: { keepOpen: boolean },
+): Promise<boolean> {
   const server = createServer();
   return new Promise((resolve) => {
     server.once("error", () => resolve(false));
-    server.listen(at, () => {
-      if (goesOn) resolve(server.unref().listening);
+    server.listen(address, () => {
+      if (keepOpen) resolve(server.unref().listening);
       else server.close(() => resolve(true));
     });
   });
@@ -30,32 +36,32 @@ async function claimSlice(): Promise<number> {
   if (process.platform !== "linux") return first;
   for (let i = 0; i < sliceCount; i++) {
     const slice = (first + i) % sliceCount;
-    if (await listens({ path: `\0smalti-ports-${slice}` }, { goesOn: true })) return slice;
+    if (await tryListen({ path: `\0smalti-ports-${slice}` }, { keepOpen: true })) return slice;
   }
   return first;
 }
 
-let claimed: Promise<number> | undefined;
-/** Bound: half the ports of one slice of the range (256); cleared when full. */
-const drawn = new Set<number>();
+let claimedSlice: Promise<number> | undefined;
+/** Bound: half the ports of one slice of the range (256). It is cleared before a call that would exceed that. */
+const triedPorts = new Set<number>();
 
 /**
- * Returns `count` different free TCP ports of the loopback address, if possible none that this process got before. They
- * are below the ephemeral range: the system could give an ephemeral port to any outgoing connection before the host
- * starts.
+ * Returns `count` different free TCP ports of the loopback address, if possible none that it returned before. They are
+ * below the ephemeral range, because the system could assign an ephemeral port to an outgoing connection before the
+ * host starts.
  */
 export async function freePorts(count: number): Promise<number[]> {
-  claimed ??= claimSlice();
-  const from = range.from + slicePorts * (await claimed);
-  if (drawn.size + count > slicePorts / 2) drawn.clear();
-  const found: number[] = [];
-  for (let tries = 0; found.length < count; tries++) {
+  claimedSlice ??= claimSlice();
+  const from = range.from + slicePorts * (await claimedSlice);
+  if (triedPorts.size + count > slicePorts / 2) triedPorts.clear();
+  const ports: number[] = [];
+  for (let tries = 0; ports.length < count; tries++) {
     if (tries > triesMax)
       throw new CodedError("LISTEN_FAILED", `no ${count} free ports on 127.0.0.1`);
     const port = from + randomInt(slicePorts);
-    if (drawn.has(port) || found.includes(port)) continue;
-    drawn.add(port);
-    if (await listens({ port, host: "127.0.0.1" }, { goesOn: false })) found.push(port);
+    if (triedPorts.has(port) || ports.includes(port)) continue;
+    triedPorts.add(port);
+    if (await tryListen({ port, host: "127.0.0.1" }, { keepOpen: false })) ports.push(port);
   }
-  return found;
+  return ports;
 }

@@ -23,8 +23,8 @@ export interface HomeIdentity {
 }
 
 /**
- * Creates a home: keys, guard and config. A new guard states that the keys have signed nothing, which is true because
- * both are created together. Throws KEY_EXISTS if the home exists.
+ * Creates a home directory: keys, guard (last-signed record) and config. A new guard states that the keys have signed
+ * nothing, which is true because both are created together. Throws KEY_EXISTS if the home exists.
  */
 export async function createHome(directory: string, config: ConfigInput): Promise<HomeIdentity> {
   const home = homeOf(directory);
@@ -41,7 +41,7 @@ export async function createHome(directory: string, config: ConfigInput): Promis
   return { nodeKey: node.publicKey, blockKey, cosignKey };
 }
 
-/** How a host of a test network lies. */
+/** The Byzantine behaviour that a host of a test network simulates. */
 export type Lie = Exclude<LieKind, "no">;
 
 /** Properties of a test network on this machine. */
@@ -49,7 +49,7 @@ export interface TestnetOptions {
   readonly directory: string;
   readonly writers: number;
   readonly readers: number;
-  /** First port; each writer takes three, each reader two. Default: any free ports. */
+  /** First port; each writer uses three, each reader two. Default: any free ports. */
   readonly firstPort?: number;
   /** Name of the consensus algorithm. Default: the DAG. */
   readonly consensus?: string;
@@ -58,11 +58,11 @@ export interface TestnetOptions {
   readonly faults?: number;
   /** Protocol version of the first epoch. Default: the newest. Hosts of earlier releases need 1. */
   readonly protocol?: number;
-  /** Whether a network at protocol version 1 takes embargoes at once. Later versions always do. */
+  /** Whether a network at protocol version 1 accepts embargoes from the start. Later versions always do. */
   readonly embargoes?: boolean;
-  /** Whether its writers may hold keys together at once. Likewise. */
+  /** Whether a network at protocol version 1 supports threshold keys from the start. Later versions always do. */
   readonly jointKeys?: boolean;
-  /** Name of each lying host → how it lies. */
+  /** Maps the name of each Byzantine host to its behaviour. */
   readonly liars?: ReadonlyMap<string, Lie>;
   readonly logLevel?: "debug" | "info" | "warn" | "error" | "silent";
 }
@@ -95,8 +95,8 @@ export async function createTestnet(options: TestnetOptions): Promise<Testnet> {
       `${directory} is not empty; choose another directory for the testnet`,
     );
   }
-  checkLiars(options);
-  const ports = await portsFor(options);
+  checkByzantineHosts(options);
+  const ports = await allocatePorts(options);
   const publisher = await createKeyFile(join(directory, "keys", "publisher.json"), "publisher");
   const administrator = await createKeyFile(
     join(directory, "keys", "administrator.json"),
@@ -110,7 +110,7 @@ export async function createTestnet(options: TestnetOptions): Promise<Testnet> {
     const home = join(directory, name);
     const identity = await createHome(
       home,
-      configOf({ name, role: "writer", net, http, admin }, options),
+      testnetConfig({ name, role: "writer", net, http, admin }, options),
     );
     hosts.push({ name, role: "writer", home, http: loopback(http), admin: loopback(admin) });
     writers.push(
@@ -123,11 +123,11 @@ export async function createTestnet(options: TestnetOptions): Promise<Testnet> {
     const home = join(directory, name);
     await createHome(
       home,
-      configOf({ name, role: "reader", net: undefined, http, admin }, options),
+      testnetConfig({ name, role: "reader", net: undefined, http, admin }, options),
     );
     hosts.push({ name, role: "reader", home, http: loopback(http), admin: loopback(admin) });
   }
-  const genesis = genesisOf(options, writers, {
+  const genesis = testnetGenesis(options, writers, {
     publisher: publisher.publicKey,
     administrator: administrator.publicKey,
   });
@@ -144,8 +144,8 @@ export async function createTestnet(options: TestnetOptions): Promise<Testnet> {
   };
 }
 
-/** Checks that all liars are hosts of this network. Throws USAGE. */
-function checkLiars({ liars, writers, readers }: TestnetOptions): void {
+/** Checks that all Byzantine hosts belong to this network. Throws USAGE. */
+function checkByzantineHosts({ liars, writers, readers }: TestnetOptions): void {
   for (const name of liars?.keys() ?? []) {
     const [, role, index = ""] = /^([wr])(\d+)$/.exec(name) ?? [];
     if (role === undefined || Number(index) >= (role === "w" ? writers : readers))
@@ -168,15 +168,15 @@ export function checkedGenesis(genesis: Genesis): string {
 export function genesisWriter(
   name: string,
   identity: HomeIdentity,
-  at: { readonly address: string; readonly http: string },
+  addresses: { readonly address: string; readonly http: string },
 ): Member {
   const { nodeKey, blockKey, cosignKey } = identity;
   if (blockKey === undefined || cosignKey === undefined)
     throw new ConfigError("ROLE_MISMATCH", `${name} has no writer keys`);
-  return { name, nodeKey, blockKey, cosignKey, ...at };
+  return { name, nodeKey, blockKey, cosignKey, ...addresses };
 }
 
-function genesisOf(
+function testnetGenesis(
   options: TestnetOptions,
   writers: readonly Member[],
   keys: { readonly publisher: PublicKey; readonly administrator: PublicKey },
@@ -188,7 +188,8 @@ function genesisOf(
     name: "testnet",
     timeMs: Date.now(),
     ...consensusOf(n, {
-      ...{ f, k },
+      f,
+      k,
       ...(consensus === undefined ? {} : { consensus }),
       ...(rule === undefined ? {} : { rule }),
     }),
@@ -200,8 +201,8 @@ function genesisOf(
 }
 
 /**
- * Returns the fields of a new genesis that select its rules. From version 2 on, every feature is on, so the genesis needs
- * no field that clients of release 72dbc73 would refuse.
+ * Returns the fields of a new genesis that select its rules. From version 2 on, every feature is enabled, so the
+ * genesis needs no field that clients of release 72dbc73 would reject.
  */
 export function initialRules({
   protocol = protocolVersions.newest,
@@ -222,7 +223,7 @@ function loopback(port: number): string {
   return `http://127.0.0.1:${port}`;
 }
 
-function configOf(
+function testnetConfig(
   host: {
     name: string;
     role: "writer" | "reader";
@@ -245,7 +246,7 @@ function configOf(
   };
 }
 
-async function portsFor(options: TestnetOptions): Promise<number[]> {
+async function allocatePorts(options: TestnetOptions): Promise<number[]> {
   const count = 3 * options.writers + 2 * options.readers;
   if (options.firstPort !== undefined)
     return Array.from({ length: count }, (_, i) => (options.firstPort ?? 0) + i);

@@ -38,23 +38,23 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import { skipIn } from "./known-skips.ts";
 import { stateIn } from "./stored-state.ts";
 
-/** A certified checkpoint of this host's own log. */
+/** A certified checkpoint of this host's own transparency log. */
 export interface CertifiedHead {
   readonly due: DueRecord;
   readonly note: string;
 }
 
-/** The last commit under a checkpoint. A network that lost its committee can go on from there. */
+/** The last commit under a checkpoint. A network that lost its committee can be refounded from there. */
 type LastCommit = Pick<Refounding, "note" | "leafIndex" | "leaf" | "hashes">;
 
 /** All trees at one height. */
 export type PinnedTrees = Pick<HeightRecord, "height" | "trees" | "tsMs">;
 
-/** What the leaf of a state names, and when its height was made. */
-type StateOf = Pick<HeightRecord, "height" | "trees" | "policy" | "tsMs">;
-type StateAt = StateOf & { readonly leafIndex: number };
+/** The fields that a state leaf commits to, and the time at which its height was published. */
+type StateFields = Pick<HeightRecord, "height" | "trees" | "policy" | "tsMs">;
+type StateAtLeaf = StateFields & { readonly leafIndex: number };
 
-/** Proves that the state of a height is in a certified log, as JSON. Binary fields are base64. */
+/** Proves that the state of a height is in a certified transparency log, as JSON. Binary fields are base64. */
 export interface HeadProof {
   readonly height: number;
   /** Canonical state body: height, trees, policy, configuration. */
@@ -66,7 +66,7 @@ export interface HeadProof {
   readonly checkpoint: string;
 }
 
-/** Answers questions about the past from the state store. */
+/** Reads history from the state store: heights, checkpoints, proofs, outcomes of updates and convictions. */
 export class Archive {
   readonly #state: StateStore;
   readonly #network: Network | undefined;
@@ -80,8 +80,8 @@ export class Archive {
   /** The digest of the configuration that the state at a leaf names. */
   #configurationAt(leaf: number): Digest | undefined {
     const lineage = this.#network === undefined ? [] : lineageOf(this.#network);
-    const at = lineage.findIndex((_, i) => leaf < (lineage[i + 1]?.parent?.at.size ?? Infinity));
-    return lineage[at]?.configurationDigest;
+    const index = lineage.findIndex((_, i) => leaf < (lineage[i + 1]?.parent?.at.size ?? Infinity));
+    return lineage[index]?.configurationDigest;
   }
 
   /** The newest certified checkpoint. */
@@ -135,7 +135,7 @@ export class Archive {
     return record?.ok ? record.value : undefined;
   }
 
-  /** Returns what is proven against a host. */
+  /** Returns a host's conviction, if it has one. */
   conviction(key: PublicKey): ConvictionRecord | undefined {
     const stored = this.#state.get(stateKeys.conviction(key));
     const record = stored === undefined ? undefined : decodeConviction(stored);
@@ -164,7 +164,7 @@ export class Archive {
     return this.#state.get(stateKeys.evidence(id));
   }
 
-  /** Returns the skips with leaf indexes from `from` up to but excluding `to`, each after its index. */
+  /** Returns the skips with leaf indexes from `from` up to but excluding `to`, as pairs of index and skip. */
   skips({
     from,
     to,
@@ -207,9 +207,9 @@ export class Archive {
     const { size } = due;
     for (let index = size - 1; index >= 0; index--) {
       const leaf = this.leaf(index);
-      const read = leaf && decodeLeaf(leaf);
-      if (leaf === undefined || read?.ok !== true) return undefined;
-      if (read.value.kind !== "commit") continue;
+      const decoded = leaf && decodeLeaf(leaf);
+      if (leaf === undefined || decoded?.ok !== true) return undefined;
+      if (decoded.value.kind !== "commit") continue;
       return { note, leafIndex: index, leaf, hashes: inclusionProof(index, size, this.hashes) };
     }
     return undefined;
@@ -224,7 +224,7 @@ export class Archive {
     return record && this.#pathProofAt(path, { ...record, leafIndex: record.leaf }, head);
   }
 
-  /** Does the same for the newest state under a checkpoint. The leaf in its proof is the last one of that log. */
+  /** Like {@link pathProof}, for the newest state under a checkpoint. The proof's leaf is the last one of that log. */
   newestPathProof(path: string, head: CertifiedHead): PathProof | undefined {
     const state = this.#newestState(head);
     return state && this.#pathProofAt(path, state, head);
@@ -232,7 +232,7 @@ export class Archive {
 
   #pathProofAt(
     path: string,
-    { leafIndex, height, trees, policy }: Omit<StateAt, "tsMs">,
+    { leafIndex, height, trees, policy }: Omit<StateAtLeaf, "tsMs">,
     head: CertifiedHead,
   ): PathProof | undefined {
     const leaf = this.leaf(leafIndex);
@@ -255,42 +255,48 @@ export class Archive {
     return record && this.#proofAt(record.leaf, record, head);
   }
 
-  /** Does the same for the newest state under a checkpoint. Every certified log ends with the leaf of its state. */
+  /**
+   * Like {@link proof}, for the newest state under a checkpoint. Every certified log ends with the leaf of its state.
+   */
   newestProof(head: CertifiedHead): HeadProof | undefined {
     const state = this.#newestState(head);
     return state && this.#proofAt(state.leafIndex, state, head);
   }
 
-  #newestState(head: CertifiedHead): StateAt | undefined {
+  #newestState(head: CertifiedHead): StateAtLeaf | undefined {
     const leafIndex = head.due.size - 1;
     const leaf = this.leaf(leafIndex);
-    const named = leaf === undefined ? undefined : decodeLeaf(leaf);
-    if (!named?.ok || named.value.kind !== "state") return undefined;
-    const { state, height, tsMs } = named.value;
+    const decoded = leaf === undefined ? undefined : decodeLeaf(leaf);
+    if (!decoded?.ok || decoded.value.kind !== "state") return undefined;
+    const { state, height, tsMs } = decoded.value;
     const record = this.height(height);
     if (record === undefined && height > 0) return undefined;
     for (const policy of this.#policiesAt(height)) {
-      const made = { height, trees: record?.trees, policy, tsMs: record?.tsMs ?? tsMs };
+      const candidate = { height, trees: record?.trees, policy, tsMs: record?.tsMs ?? tsMs };
       const configuration = this.#configurationAt(leafIndex);
-      if (stateDigest({ ...made, configuration }) === state) return { ...made, leafIndex };
+      if (stateDigest({ ...candidate, configuration }) === state)
+        return { ...candidate, leafIndex };
     }
     return undefined;
   }
 
-  /** Digests of the policies under which a height was the newest. The policy changes with the administrators. */
+  /**
+   * Yields the digests of the policies that applied while a height was the newest. A change of administrators changes
+   * the policy.
+   */
   *#policiesAt(height: Height): Generator<Digest> {
     const latest = this.#state.get(stateKeys.latestPolicy(height));
     if (latest !== undefined) yield toHex(latest) as Digest;
     const record = this.height(height);
     if (record !== undefined) yield record.policy;
-    // Earlier releases did not keep the latest one.
+    // Earlier releases did not store the latest policy of a height.
     const certified = stateIn(this.#state, stateKeys.certifiedState);
     if (certified !== undefined) yield policyDigest(certified.policy);
   }
 
   #proofAt(
     leafIndex: number,
-    { height, trees, policy, tsMs }: StateOf,
+    { height, trees, policy, tsMs }: StateFields,
     head: CertifiedHead,
   ): HeadProof | undefined {
     const leaf = this.leaf(leafIndex);
@@ -319,7 +325,7 @@ export class Archive {
     return lookup(this.directories, record.trees, [tree, ...names]);
   }
 
-  /** Follows `TREE/path` as far as directories lead. */
+  /** Follows `TREE/path` through as many directories as exist. */
   descend(record: PinnedTrees, path: readonly string[]): Descent {
     return descend(this.directories, record.trees, path);
   }
@@ -334,21 +340,23 @@ export class Archive {
   }
 
   /**
-   * Returns the first and the last height at which `TREE/path` was as it was at `height`. `from` is unknown for what is
-   * older than the data of this host, and there is no `until` for what never changed since.
+   * Returns the first and the last height at which `TREE/path` had the value that it has at `height`. `from` is missing
+   * if the value predates this host's data. `until` is missing if the value has not changed since.
    */
   lifeOf(path: string, height: number): { readonly from?: number; readonly until?: number } {
     const [tree = ""] = path.split("/");
     const hashed = hashedPath(tree, path.slice(tree.length + 1));
-    const heightIn = ([key]: readonly [string, Uint8Array]): number =>
+    const heightInKey = ([key]: readonly [string, Uint8Array]): number =>
       Number.parseInt(key.slice(-12), 16);
-    const [start, now, end] = [0, height + 1, 2 ** 47].map((one) => stateKeys.history(hashed, one));
+    const [start, now, end] = [0, height + 1, 2 ** 47].map((bound) =>
+      stateKeys.history(hashed, bound),
+    );
     const before = { start: start ?? "", end: now ?? "", reverse: true, limit: 1 };
     const [last] = this.#state.range(before);
     const [next] = this.#state.range({ start: now ?? "", end: end ?? "", limit: 1 });
     return {
-      ...(last === undefined ? {} : { from: heightIn(last) }),
-      ...(next === undefined ? {} : { until: heightIn(next) - 1 }),
+      ...(last === undefined ? {} : { from: heightInKey(last) }),
+      ...(next === undefined ? {} : { until: heightInKey(next) - 1 }),
     };
   }
 
@@ -357,7 +365,7 @@ export class Archive {
     return this.#state.get(stateKeys.appended(commit)) ?? new Uint8Array(0);
   }
 
-  /** Returns where a client's numbered record is in the total order, while its number is remembered. */
+  /** Returns the position of a client's numbered record in the total order, while its sequence number is remembered. */
   placeOf(client: PublicKey, sequence: number): ReturnType<typeof placeIn> {
     return placeIn(this.#state.get(stateKeys.appender(client)), sequence);
   }

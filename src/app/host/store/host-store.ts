@@ -50,20 +50,25 @@ import { PastBatches } from "./log/past-batches.ts";
 import { isBefore, positionBytes, positionOf } from "./log/positions.ts";
 import { lastCertified, lastDue } from "./stored-state.ts";
 
-/** A peer's question that is answered from the log. */
+/** A peer's request that is served from the write-ahead log. */
 export type Question = Extract<HostEffect, { type: "serve-records" | "serve-range" }>;
 
 /** Marker file that a storage error leaves in the data directory. */
 export const failedMarker = "STORAGE_FAILED";
 
-/** Returns the log position up to which everything was durable once. Without a state, the trail knows of one. */
+/**
+ * Returns the position up to which the write-ahead log is known to have been durable. Without a state, it uses the
+ * epoch trail.
+ */
 export async function durableEnd(state: StateStore, trail: EpochTrail): Promise<Position> {
   const stored = state.get(logKeys.logEnd);
   const last = stored === undefined ? (await trail.read()).entered.at(-1) : undefined;
   return last?.from ?? positionOf(stored);
 }
 
-/** Everything a host has on disk: the log, the guard, the state store and the blobs. */
+/**
+ * Everything a host has on disk: the write-ahead log, the guard (last-signed record), the state store and the blobs.
+ */
 export class HostStore {
   readonly state: StateStore;
   readonly blobs: BlobStore;
@@ -75,63 +80,63 @@ export class HostStore {
   readonly skips: KnownSkips;
   readonly #log: RecordLog;
   #recoveredUntil = 0;
-  #ended: EndedState | undefined;
+  #endedState: EndedState | undefined;
   readonly #index: LogIndex;
   #protocol: Protocol | undefined;
   readonly #guardFile: GuardFile;
   readonly #files: FileSystem;
   readonly #directory: string;
-  /** Where the record of a joined split is. */
+  /** The directories that hold the record of a joined split. */
   readonly #joinDirectories: ReadonlySet<string>;
   #guard: Guard;
   #guardChanged = false;
   #joinChanged = false;
   #isWriter = false;
-  #isAway = false;
+  #isInactiveWriter = false;
   /** This host may have signed more than its disk has records of, and has not signed again since. */
-  #isReturning = false;
+  #mayHaveSignedMore = false;
   /** An earlier run ended with a storage error. */
-  #isMarked: boolean;
+  #hasFailureMarker: boolean;
 
   constructor(
-    parts: StoreParts & {
+    resources: StoreParts & {
       readonly guardFile: GuardFile;
       readonly guard: Guard;
-      readonly isMarked: boolean;
+      readonly hasFailureMarker: boolean;
     },
   ) {
-    this.#directory = parts.directory;
-    this.#joinDirectories = new Set([parts.keysDirectory, parts.directory]);
-    this.#files = parts.files;
-    this.#isMarked = parts.isMarked;
-    this.state = parts.state;
-    this.blobs = parts.blobs;
-    this.#log = parts.log;
-    this.past = new PastBatches(parts.state, parts.files, parts.directory);
-    this.snapshots = new SnapshotFiles(parts.files, parts.directory);
-    this.trail = parts.trail;
-    this.copies = new CertificateCopies(parts.state, parts.files, parts.directory);
-    this.skips = new KnownSkips(parts.state, parts.files, parts.directory);
-    this.batches = new BatchArchive(parts.state, parts.log, this.past);
-    this.#index = new LogIndex(parts.state);
-    this.#guardFile = parts.guardFile;
-    this.#guard = parts.guard;
+    this.#directory = resources.directory;
+    this.#joinDirectories = new Set([resources.keysDirectory, resources.directory]);
+    this.#files = resources.files;
+    this.#hasFailureMarker = resources.hasFailureMarker;
+    this.state = resources.state;
+    this.blobs = resources.blobs;
+    this.#log = resources.log;
+    this.past = new PastBatches(resources.state, resources.files, resources.directory);
+    this.snapshots = new SnapshotFiles(resources.files, resources.directory);
+    this.trail = resources.trail;
+    this.copies = new CertificateCopies(resources.state, resources.files, resources.directory);
+    this.skips = new KnownSkips(resources.state, resources.files, resources.directory);
+    this.batches = new BatchArchive(resources.state, resources.log, this.past);
+    this.#index = new LogIndex(resources.state);
+    this.#guardFile = resources.guardFile;
+    this.#guard = resources.guard;
   }
 
-  // ── before anything leaves the host ──
+  // ── before any message is sent ──
 
   append(record: HostRecord): void {
     switch (record.type) {
       case "log":
         return this.#appendLog(record.record);
       case "guard":
-        // A host that signs again has records of all that it signed.
+        // A host signs again only once it has records of everything that it signed before.
         assert(record.place >= this.#guard.place, "the guard never goes back");
-        this.#isReturning = false;
-        return this.#guardBy({ place: record.place });
+        this.#mayHaveSignedMore = false;
+        return this.#updateGuard({ place: record.place });
       case "guard-checkpoint":
         assert(record.guard.size >= this.#guard.checkpoint.size, "nor for checkpoints");
-        return this.#guardBy({ checkpoint: record.guard });
+        return this.#updateGuard({ checkpoint: record.guard });
       case "guard-split":
         this.#guard = { ...this.#guard, joined: record.record };
         this.#joinChanged = true;
@@ -146,16 +151,16 @@ export class HostStore {
     this.batches.logged(record.bytes.length);
   }
 
-  #guardBy(signed: Partial<Guard>): void {
+  #updateGuard(signed: Partial<Guard>): void {
     this.#guard = { ...this.#guard, ...signed };
     this.#guardChanged = true;
   }
 
   /**
-   * Makes the log durable, then the guard. Nothing may leave the host before that. A crash between the two leaves a log
-   * that accounts for everything signed. If both were written in parallel, the guard could get ahead of the log: this
-   * host could then never sign that round again, and with f other writers cheating the network would wait for it for
-   * ever.
+   * Makes the write-ahead log durable, then the guard. No message may be sent before that. A crash between the two
+   * leaves a log that accounts for everything signed. If both were written in parallel, the guard could get ahead of
+   * the log. This host could then never sign that round again, and with f other writers Byzantine the network would
+   * wait for it forever.
    */
   async sync(): Promise<void> {
     await this.#log.sync();
@@ -166,25 +171,25 @@ export class HostStore {
     if (!this.#guardChanged) return;
     this.#guardChanged = false;
     await this.#writeGuard();
-    if (!this.#isMarked || this.#isReturning) return;
+    if (!this.#hasFailureMarker || this.#mayHaveSignedMore) return;
     // This host signs again, so it has recovered from the failure.
     await this.#files.unlink(join(this.#directory, failedMarker));
-    this.#isMarked = false;
+    this.#hasFailureMarker = false;
   }
 
   #writeGuard(): Promise<void> {
     const { place, checkpoint } = this.#guard;
     return this.#guardFile.write({
       round: place,
-      isReturning: this.#isReturning,
+      isReturning: this.#mayHaveSignedMore,
       checkpointSize: checkpoint.size,
       checkpointRoot: checkpoint.root,
     });
   }
 
   /**
-   * Leaves a marker after a storage error. With it, a restarted host does not sign until others told it what it had
-   * signed (`dag.md` §12).
+   * Leaves a marker file after a storage error. A host that restarts with it does not sign until other writers have
+   * told it what it had signed (`dag.md` §12).
    */
   async markFailed(reason: string): Promise<void> {
     const text = Buffer.from(`${reason}\n`);
@@ -193,7 +198,7 @@ export class HostStore {
       const file = await this.#files.open(path, constants.O_WRONLY | constants.O_CREAT);
       await file.write(text, 0, text.length, 0).finally(() => file.close());
     } catch {
-      // The disk that failed may refuse this file too. Guard and log then decide alone whether this host may sign.
+      // The failed disk may reject this file too. The guard and the log then decide alone whether this host may sign.
       return;
     }
   }
@@ -209,11 +214,15 @@ export class HostStore {
     horizon: number,
   ): void {
     const executed = state.commit.index;
-    const needed = this.#isAway ? 0 : horizon;
-    const entries = this.#index.take({ executed, horizon: needed, isServing: this.#isWriter });
+    const retainedHorizon = this.#isInactiveWriter ? 0 : horizon;
+    const entries = this.#index.take({
+      executed,
+      horizon: retainedHorizon,
+      isServing: this.#isWriter,
+    });
     const from = this.#index.replayFrom(this.#log.end);
     this.state.write(entries, ...writes, [
-      // Encoded when the store commits, not in every turn.
+      // Encoded when the store commits, not in every loop iteration.
       [stateKeys.mirror, () => encodeState(state)],
       [logKeys.upgradesUntil, bigEndian(executed, 6)],
       [logKeys.replayFrom, positionBytes(from)],
@@ -221,17 +230,17 @@ export class HostStore {
     ]);
   }
 
-  // ── serving others ──
+  // ── serving peers ──
 
-  /** Returns the frame that answers a peer's question. `recent` finds records that are still in memory. */
+  /** Returns the response frame for a peer's request. `recent` finds records that are still in memory. */
   async answer(
-    question: Question,
+    request: Question,
     recent: (name: RecordName) => Uint8Array | undefined,
   ): Promise<Uint8Array> {
     const protocol = defined(this.#protocol, "a host that is asked knows its network");
-    if (question.type === "serve-range")
-      return protocol.rangeFrame(await this.batches.range(question.after));
-    return protocol.recordsFrame(await this.records(question.names, recent));
+    if (request.type === "serve-range")
+      return protocol.rangeFrame(await this.batches.range(request.after));
+    return protocol.recordsFrame(await this.records(request.names, recent));
   }
 
   /** Returns those of the named records that are stored, up to `fetchBytesMax`. */
@@ -257,11 +266,11 @@ export class HostStore {
   }
 
   /** Drops the history before an epoch. A quorum must store the state with which that epoch began. */
-  async forget(before: Before): Promise<void> {
-    await dropHistory({ state: this.state, log: this.#log }, before);
+  async forget(cutoff: Before): Promise<void> {
+    await dropHistory({ state: this.state, log: this.#log }, cutoff);
   }
 
-  /** Returns the open parts, for the store of another epoch. This object must not be used afterwards. */
+  /** Returns the open resources, for the store of another epoch. This object must not be used afterwards. */
   async release(): Promise<StoreParts> {
     // The next epoch reads from the end of the log, so everything before must be durable.
     await this.#log.sync();
@@ -270,54 +279,60 @@ export class HostStore {
     await this.past.close();
     const { state, blobs, trail } = this;
     const [keysDirectory = this.#directory] = this.#joinDirectories;
-    const where = { directory: this.#directory, keysDirectory, files: this.#files };
-    return { ...where, state, blobs, trail, log: this.#log };
+    const paths = { directory: this.#directory, keysDirectory, files: this.#files };
+    return { ...paths, state, blobs, trail, log: this.#log };
   }
 
   async close(): Promise<void> {
     try {
       await this.state.flushed();
     } finally {
-      for (const part of [this.#log, this.#guardFile, this.past, this.blobs, this.state])
-        await part.close();
+      for (const resource of [this.#log, this.#guardFile, this.past, this.blobs, this.state])
+        await resource.close();
     }
   }
 
   // ── restart ──
 
-  /** The log, for reading. Only {@link append} adds records. */
+  /** The write-ahead log, for reading. Only {@link append} adds records. */
   get log(): Pick<RecordLog, "end" | "scan"> {
     return this.#log;
   }
 
-  /** The last batch that the log had at the restart. Until it is executed, the state may be far behind the content. */
+  /**
+   * The last batch in the write-ahead log at the restart. Until it is executed, the state may be far behind the
+   * content.
+   */
   get recoveredUntil(): number {
     return this.#recoveredUntil;
   }
 
-  /** Restores what a restart needs: the log from the horizon or the first batch not executed, whichever is older. */
+  /**
+   * Restores what a restart needs: the write-ahead log from the horizon or the first unexecuted batch, whichever is
+   * older.
+   */
   async recover(
     network: Network,
-    about: {
+    options: {
       readonly isGuardWhole: boolean;
       readonly self: Author | undefined;
       readonly genesisFile: string;
       /** This host signed in this epoch with another disk, so it has no records of what it signed. */
       readonly hasSignedElsewhere?: boolean;
       /**
-       * This host is a writer of this epoch, but takes no part now. It keeps all records of what it signed until it
-       * does.
+       * This host is a writer of this epoch, but is not taking part now. It keeps the records of everything that it
+       * signed until it takes part again.
        */
       readonly isAway?: boolean;
     },
   ): Promise<HostRecovery> {
-    this.#isWriter = about.self !== undefined;
-    this.#isAway = about.isAway === true;
-    this.#isReturning = about.hasSignedElsewhere === true;
-    const arrival = await this.#bindTo(network, about.genesisFile);
+    this.#isWriter = options.self !== undefined;
+    this.#isInactiveWriter = options.isAway === true;
+    this.#mayHaveSignedMore = options.hasSignedElsewhere === true;
+    const transition = await this.#bindTo(network, options.genesisFile);
     const joined = await readJoin(this.#files, this.#joinDirectories, network.group);
     this.#guard = { ...this.#guard, joined };
-    // One of the places may lack it: the disk was replaced, or an earlier release wrote only one.
+    // One directory may lack the record: the disk was replaced, or an earlier release wrote only one copy.
     if (joined !== undefined) await writeJoin(this.#files, this.#joinDirectories, joined);
     await this.copies.restore(network);
     this.#protocol = network.consensus;
@@ -333,12 +348,12 @@ export class HostStore {
     const state = decoded?.value ?? initialState(network);
     const records = await this.#readLog(network.consensus, state.commit.index);
     const maySign =
-      (about.isGuardWhole || arrival === "enters") &&
-      (about.hasSignedElsewhere !== true || arrival === "returns") &&
-      !this.#isMarked &&
-      (about.self === undefined ||
-        network.consensus.isVouchedFor(records, { guard: this.#guard.place, self: about.self }));
-    this.#isReturning = !maySign;
+      (options.isGuardWhole || transition === "enters") &&
+      (options.hasSignedElsewhere !== true || transition === "returns") &&
+      !this.#hasFailureMarker &&
+      (options.self === undefined ||
+        network.consensus.isVouchedFor(records, { guard: this.#guard.place, self: options.self }));
+    this.#mayHaveSignedMore = !maySign;
     return {
       records,
       state,
@@ -353,17 +368,17 @@ export class HostStore {
     const records: LogRecord[] = [];
     let last = executed;
     for await (const logged of this.#log.scan(positionOf(this.state.get(logKeys.replayFrom)))) {
-      const record = this.#readable(protocol.readRecord(logged.type, logged.bytes));
+      const record = this.#unwrapRecord(protocol.readRecord(logged.type, logged.bytes));
       if (record === undefined) break;
-      const { batch, ...part } = record;
+      const { batch, ...withoutBatch } = record;
       const isExecuted = batch !== undefined && batch.index <= executed;
       if (batch !== undefined && !isExecuted) {
-        // If the state was lost or rewound, other batches may follow. This host then asks others for the next ones.
+        // If the state was lost or rewound, the log may skip batches. This host then requests the next ones from peers.
         if (batch.index !== last + 1) break;
         last = batch.index;
       }
       // Parts of an executed batch may be logged before the position where reading began.
-      this.#index.add(isExecuted ? part : record, logged.position);
+      this.#index.add(isExecuted ? withoutBatch : record, logged.position);
       records.push(record);
     }
     this.#recoveredUntil = last;
@@ -371,10 +386,11 @@ export class HostStore {
   }
 
   /**
-   * Unwraps a decoded record. Its checksum holds, so this program wrote it. If the state was lost, it may be of a later
-   * epoch with another algorithm: a follower stops reading there, and asks others. A writer's log is damaged.
+   * Unwraps a decoded record. Its checksum is valid, so this program wrote it. If the state was lost, an undecodable
+   * record may belong to a later epoch with another algorithm: a follower stops reading there, and fetches from peers.
+   * For a writer it means that the log is damaged.
    */
-  #readable(result: Result<LogRecord>): LogRecord | undefined {
+  #unwrapRecord(result: Result<LogRecord>): LogRecord | undefined {
     if (result.ok) return result.value;
     if (!this.#isWriter) return undefined;
     throw new StorageError(
@@ -389,20 +405,20 @@ export class HostStore {
   }
 
   /**
-   * Checks that the data belong to this network. Moves them on if the network is the next epoch of theirs, or a group
-   * that split from it: the host `enters` it, or `returns` to it if log and guard are there already and only the state
-   * was behind. Binds an empty directory.
+   * Checks that the data belong to this network, and binds an empty directory to it. If the network is the next epoch
+   * of the data, or a group that split from theirs, it advances the data. The host then `enters` the network, or
+   * `returns` to it if the log and the guard were already there and only the state was behind.
    */
   async #bindTo(network: Network, genesisFile: string): Promise<"stays" | "enters" | "returns"> {
-    const { stage } = this;
-    if (stage === undefined && network.parent !== undefined)
+    const { stage: stored } = this;
+    if (stored === undefined && network.parent !== undefined)
       throw new StorageError(
         "STORAGE_BEFORE_SPLIT",
         `${this.#directory} has no state, but this group began with a split: put the old state back, or copy the data directory of another member, without guard* and joined-split, and start again; in a group with f = 0 this host then serves, but can never sign again`,
       );
-    if (stage === undefined || isAt(stage, network)) return this.#stayIn(network);
+    if (stored === undefined || isAt(stored, network)) return this.#stayIn(network);
     const parent = network.parent?.network;
-    if (parent === undefined || !isAt(stage, parent))
+    if (parent === undefined || !isAt(stored, parent))
       throw new StorageError(
         "STORAGE_OTHER_NETWORK",
         `${this.#directory} has the data of another network than the one in ${genesisFile}; use another directory ([store] dir), or the genesis of that network`,
@@ -411,41 +427,44 @@ export class HostStore {
   }
 
   async #stayIn(network: Network): Promise<"stays"> {
-    const { state, stage } = this;
+    const { state, stage: stored } = this;
     const last = (await this.trail.read()).entered.at(-1);
     const from = positionOf(state.get(logKeys.began));
     const isBehind =
       last?.group === network.group && (last.epoch > network.epoch || isBefore(from, last.from));
-    // An old state that was put back does not fit the log. Going on would void the trail, with which it can be rebuilt.
-    if (stage !== undefined && isBehind)
+    // An old state restored from a backup does not match the log. Continuing would void the trail that a rebuild needs.
+    if (stored !== undefined && isBehind)
       throw new StorageError(
         "STORAGE_STATE_CORRUPT",
         `${join(this.#directory, "state")} is older than the log, which has entered epoch ${last.epoch} since; move the directory away, and the host will rebuild it`,
       );
     await this.trail.enter(network, { from, state });
-    if (stage === undefined) state.write([[logKeys.group, stageBytes(network)]]);
+    if (stored === undefined) state.write([[logKeys.group, stageBytes(network)]]);
     return "stays";
   }
 
   async #moveTo(network: Network, parent: Network): Promise<"enters" | "returns"> {
     const last = (await this.trail.read()).entered.at(-1);
-    const isBack = last !== undefined && isAt(last, network);
-    const from = isBack ? last.from : await this.#enter(network);
-    const isEpoch = parent.group === network.group && network.parent?.at.refounded === undefined;
-    if (isEpoch) this.#ended = await endedState(this.state, network);
+    const isReturning = last !== undefined && isAt(last, network);
+    const from = isReturning ? last.from : await this.#enter(network);
+    const isEpochChange =
+      parent.group === network.group && network.parent?.at.refounded === undefined;
+    if (isEpochChange) this.#endedState = await endedState(this.state, network);
     this.state.write([
-      ...(isEpoch ? successorWrites(this.state, network) : fractionWrites(this.state, network)),
+      ...(isEpochChange
+        ? successorWrites(this.state, network)
+        : fractionWrites(this.state, network)),
       [logKeys.group, stageBytes(network)],
       [logKeys.replayFrom, positionBytes(from)],
       [logKeys.began, positionBytes(from)],
     ]);
     await this.state.flushed();
-    return isBack ? "returns" : "enters";
+    return isReturning ? "returns" : "enters";
   }
 
   /**
-   * Prepares the guard of a new group or epoch, in which nothing is signed yet, and then notes where its log begins.
-   * Returns that position. The state follows.
+   * Prepares the guard of a new group or epoch, in which nothing is signed yet, and then records where its log begins.
+   * Returns that position. The caller updates the state afterwards.
    */
   async #enter(network: Network): Promise<Position> {
     this.#guard = { ...this.#guard, place: 0 };
@@ -458,17 +477,17 @@ export class HostStore {
   }
 
   /**
-   * Returns the state at the end of the epoch before, if this run began there. Only the first call does; the caller
-   * closes it.
+   * Returns the state at the end of the previous epoch, if this run began there. Only the first call returns it, and
+   * the caller must close it.
    */
   takeEnded(): EndedState | undefined {
-    const ended = this.#ended;
-    this.#ended = undefined;
+    const ended = this.#endedState;
+    this.#endedState = undefined;
     return ended;
   }
 }
 
-/** The open parts of a host's store. */
+/** The open resources of a host's store. */
 export interface StoreParts {
   readonly directory: string;
   readonly keysDirectory: string;

@@ -1,3 +1,13 @@
+/**
+ * A host's data directory. Read `host-store.ts` first: `HostStore` writes the write-ahead log, the guard (last-signed
+ * record) and the state in a crash-safe order, and recovers them at a restart. `Archive` reads heights and proofs from
+ * the state, `keys.ts` lists the host's local keys, and `data-format.ts` migrates older directories.
+ *
+ * - `log/`: the index of the write-ahead log, and the batches and certificates that are served to followers.
+ * - `epochs/`: which group and epoch the data belong to, epoch changes, splits, and state transfer by snapshot.
+ * - `recovery/`: rebuilding a lost state, and rewinding the state after a refounding.
+ */
+
 export { Archive, type CertifiedHead, type HeadProof, type PinnedTrees } from "./archive.ts";
 export { dataFormat, formatOf, migrateData, removeState } from "./data-format.ts";
 export {

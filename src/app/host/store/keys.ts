@@ -1,9 +1,9 @@
 import { padded } from "../../../core/mirror/index.ts";
 
-/** First letters of the keys that index the log. Those of the mirror's state are in `keySpaces`. */
+/** First letters of the keys that index the write-ahead log. Those of the replicated state are in `keySpaces`. */
 export const logSpaces = { batch: "c", certificate: "v", place: "r" } as const;
 
-/** Keys of the state store for everything that belongs to the log. */
+/** State-store keys that are local to this host: the index of the write-ahead log, and metadata. */
 export const logKeys = {
   /** Log positions of a batch: see {@link BatchEntry}. */
   batch: (index: number): string => `${logSpaces.batch}/${padded(index)}`,
@@ -11,22 +11,25 @@ export const logKeys = {
   certificate: (index: number): string => `${logSpaces.certificate}/${padded(index)}`,
   /** The newest certificate. */
   newest: "meta/newest-certificate",
-  /** Log positions of the records of a place that left memory. Every epoch numbers its places from the beginning. */
-  place: (place: number, epoch: number): string =>
-    `${logSpaces.place}/${epoch === 0 ? "" : `${padded(epoch)}/`}${padded(place)}`,
+  /**
+   * Log positions of the records of a round (or sequence number) that left memory. The numbering restarts in every
+   * epoch.
+   */
+  place: (round: number, epoch: number): string =>
+    `${logSpaces.place}/${epoch === 0 ? "" : `${padded(epoch)}/`}${padded(round)}`,
   /** Log position from which a restart reads. */
   replayFrom: "meta/replay-from",
-  /** Log position up to which everything was durable once. */
+  /** Log position up to which everything is known to have been durable. */
   logEnd: "meta/log-end",
-  /** Log position at which the present epoch began on this host. */
+  /** Log position at which the current epoch began on this host. */
   began: "meta/began",
   /** The snapshot of the replicated state that this host offers to others. */
   snapshot: "meta/snapshot",
-  /** The snapshot that this host made and that no quorum has confirmed yet. */
+  /** The snapshot that this host created and that no quorum has confirmed yet. */
   made: "meta/made-snapshot",
   /** The snapshot that is being installed. */
   transfer: "meta/transfer",
-  /** Set while the state is rewound to the beginning of an epoch. Until that is done, the data are unusable. */
+  /** Set while the state is being rewound to the beginning of an epoch. Until that is done, the data are unusable. */
   rewinding: "meta/rewinding",
   /** Set after the state was lost, until the certificates are restored from their copies. */
   restoring: "meta/restoring",

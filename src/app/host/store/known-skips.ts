@@ -16,8 +16,9 @@ const recordType = 1;
 const leavesShape = list(bytes(256), 1_000_000);
 
 /**
- * The certified skips that this host knows of. Execution reads them from the state store. `data/skips` has a copy, because
- * a release without the bug could not otherwise rebuild the state from the log.
+ * The certified skips (parts of batches that execution skipped because of a bug) that this host knows of. Execution
+ * reads them from the state store. `data/skips` has a copy, because a release without the bug could not otherwise
+ * rebuild the state from the write-ahead log.
  */
 export class KnownSkips {
   readonly #state: StateStore;
@@ -39,7 +40,7 @@ export class KnownSkips {
   #leavesAt(commit: number): readonly Uint8Array[] {
     const stored = this.#state.get(stateKeys.knownSkips(commit));
     const leaves = stored && read(stored, leavesShape, "known skips");
-    if (leaves?.ok === false) throw damaged();
+    if (leaves?.ok === false) throw damagedSkipError();
     return leaves?.value ?? [];
   }
 
@@ -62,14 +63,14 @@ export class KnownSkips {
   }
 
   async #add(skips: readonly SkipLeaf[]): Promise<void> {
-    const fresh = skips.filter((skip) => !this.#isKnown(skip));
-    if (fresh.length === 0) return;
-    // The copy first: what the state store has is not copied again.
+    const unknown = skips.filter((skip) => !this.#isKnown(skip));
+    if (unknown.length === 0) return;
+    // The copy is written first, because a skip that is already in the state store is never copied again.
     await this.#withLog((log) => {
-      for (const skip of fresh) log.append(recordType, encodeLeaf(skip));
+      for (const skip of unknown) log.append(recordType, encodeLeaf(skip));
       return log.sync();
     });
-    for (const skip of fresh) this.#put(skip);
+    for (const skip of unknown) this.#put(skip);
   }
 
   /** Writes the copy into the state store, which may have been lost. Call it before anything is executed. */
@@ -82,8 +83,8 @@ export class KnownSkips {
   }
 
   async #withLog(work: (log: RecordLog) => Promise<void>): Promise<void> {
-    const where = { directory: this.#directory, files: this.#files, segmentBytes: 1 << 20 };
-    const log = await openRecordLog({ ...where, durable: positionOf(undefined) });
+    const options = { directory: this.#directory, files: this.#files, segmentBytes: 1 << 20 };
+    const log = await openRecordLog({ ...options, durable: positionOf(undefined) });
     await work(log).finally(() => log.close());
   }
 }
@@ -92,10 +93,10 @@ export class KnownSkips {
 export function skipIn(stored: Uint8Array): SkipLeaf {
   const leaf = decodeLeaf(stored);
   if (leaf.ok && leaf.value.kind === "skip") return leaf.value;
-  throw damaged();
+  throw damagedSkipError();
 }
 
-function damaged(): StorageError {
-  const why = "a record of skipped execution is damaged; move data/state away and start again";
-  return new StorageError("STORAGE_STATE_CORRUPT", why);
+function damagedSkipError(): StorageError {
+  const message = "a record of skipped execution is damaged; move data/state away and start again";
+  return new StorageError("STORAGE_STATE_CORRUPT", message);
 }

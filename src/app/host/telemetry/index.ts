@@ -1,2 +1,8 @@
+/**
+ * Logging and metrics of a host. `log.ts` writes structured lines to standard error, as JSON or as
+ * text (`Log`). `metrics.ts` declares all Prometheus metrics (`Metrics`), which
+ * `docs/reference/metrics.md` lists. The two files are independent of each other.
+ */
+
 export { type Log, openLog } from "./log.ts";
 export { createMetrics, type Metrics } from "./metrics.ts";

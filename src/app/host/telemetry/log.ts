@@ -4,23 +4,23 @@ import { unseen } from "../../../core/base/index.ts";
 
 /** Structured log lines on standard error. */
 export interface Log {
-  debug(facts: object, message: string): void;
-  info(facts: object, message: string): void;
-  warn(facts: object, message: string): void;
-  error(facts: object, message: string): void;
+  debug(fields: object, message: string): void;
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+  error(fields: object, message: string): void;
 }
 
 export interface LogSettings {
-  /** The least important lines to write, or `silent`. */
+  /** The lowest level to write, or `silent`. */
   readonly level: string;
   /** JSON is for machines, text for people; `auto` writes text only to a terminal. */
   readonly format: "auto" | "json" | "text";
 }
 
-/** Opens a log with the name of its host. */
+/** Opens a logger that tags each line with the host's name. */
 export function openLog({ level, format }: LogSettings, name: string): Log {
   const { stderr } = process;
-  // Not synchronous: a terminal that somebody halted would halt the host.
+  // Writes are asynchronous, because a paused terminal would otherwise block the host.
   const output = pino.destination({ fd: 2, sync: false });
   output.on("error", (error: NodeJS.ErrnoException) => {
     if (error.code !== "EIO" && error.code !== "EPIPE") throw error;
@@ -35,28 +35,28 @@ export function openLog({ level, format }: LogSettings, name: string): Log {
   return pino({ level, base: { name } }, { write });
 }
 
-const special = new RegExp(unseen, "gu");
+const unprintable = new RegExp(unseen, "gu");
 
-/** Some text is from other hosts: it must not move the cursor, change colours or hide anything. */
-const harmless = (text: string): string => text.replace(special, "\ufffd");
+/** Some text comes from other hosts. It must not move the cursor, change colours or hide anything. */
+const sanitise = (text: string): string => text.replace(unprintable, "\ufffd");
 
 /** Shows a value as it is if it is one word, and as JSON otherwise. */
-function valueText(value: unknown): string {
+function formatValue(value: unknown): string {
   const isWord = typeof value === "string" && /^[^\s"=]+$/.test(value);
-  return harmless(isWord ? value : String(JSON.stringify(value)));
+  return sanitise(isWord ? value : String(JSON.stringify(value)));
 }
 
-/** Turns a line of JSON into one for people: `12:04:10.123 w0 info  update finished height=7`. */
+/** Formats a JSON log line for people: `12:04:10.123 w0 info  update finished height=7`. */
 export function textOf(line: string, hasColours: boolean): string {
-  const { level, time, name, msg, ...facts } = JSON.parse(line) as Record<string, unknown>;
+  const { level, time, name, msg, ...extra } = JSON.parse(line) as Record<string, unknown>;
   const colours = pc.createColors(hasColours);
   const label = pino.levels.labels[Number(level)] ?? String(level);
   const paint = { warn: colours.yellow, error: colours.red }[label] ?? String;
-  // UTC, as the times within messages.
+  // UTC, like the times within messages.
   const clock = new Date(Number(time)).toISOString().slice(11, 23);
-  const fields = Object.entries(facts).map(
-    ([key, value]) => ` ${colours.dim(`${harmless(key)}=`)}${valueText(value)}`,
+  const fields = Object.entries(extra).map(
+    ([key, value]) => ` ${colours.dim(`${sanitise(key)}=`)}${formatValue(value)}`,
   );
-  const start = `${colours.dim(clock)} ${harmless(String(name))} ${paint(label.padEnd(5))}`;
-  return `${start} ${harmless(String(msg))}${fields.join("")}\n`;
+  const prefix = `${colours.dim(clock)} ${sanitise(String(name))} ${paint(label.padEnd(5))}`;
+  return `${prefix} ${sanitise(String(msg))}${fields.join("")}\n`;
 }

@@ -1,29 +1,29 @@
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from "prom-client";
 
-interface Makers {
+interface MetricFactories {
   readonly gauge: (name: string, help: string, labelNames?: string[]) => Gauge;
   readonly counter: (name: string, help: string, labelNames?: string[]) => Counter;
 }
 
-/** Sources that have a label of their own. */
+/** Most sources that get a label of their own. */
 const labelledMax = 256;
 
 /**
- * Labels of sources. Strangers can have any number of URLs, and a metric never forgets a label: only the first sources
- * have a label each, and all others share one.
+ * Limits the cardinality of source labels. Untrusted hosts can have any number of URLs, and a metric never drops a
+ * label, so only the first sources get a label each. All others share one.
  */
 class SourceLabels {
   /** Bound: `labelledMax` (256) URLs; never removed, like the labels themselves. */
-  readonly #own = new Set<string>();
+  readonly #labelled = new Set<string>();
 
   of(url: string): string {
-    if (this.#own.size < labelledMax) this.#own.add(url);
-    return this.#own.has(url) ? url : "others";
+    if (this.#labelled.size < labelledMax) this.#labelled.add(url);
+    return this.#labelled.has(url) ? url : "others";
   }
 }
 
-/** A counter of what another part counts already. Its total falls only when that part starts again. */
-class Total extends Counter {
+/** A counter that mirrors a total kept by another component. It falls only when that component restarts. */
+class MirroredCounter extends Counter {
   set(total: number): void {
     this.reset();
     this.inc(total);
@@ -31,21 +31,23 @@ class Total extends Counter {
 }
 
 /**
- * Milliseconds between two samples of the event loop. With the usual ten, sampling is most of the work of an idle host.
+ * Milliseconds between two samples of the event loop. With the default of ten, sampling is most of an idle host's work.
  */
 const sampleMs = 250;
 
-/** The lags that the library reports contain the time between two samples, and nonsense if there was none. */
-function mendLags(registry: Registry): void {
-  for (const which of ["min", "max", "mean", "p50", "p90", "p99"]) {
-    const gauge = registry.getSingleMetric(`nodejs_eventloop_lag_${which}_seconds`);
+/**
+ * Corrects the lags that the library reports. They include the sampling interval, and are meaningless without a sample.
+ */
+function correctEventLoopLags(registry: Registry): void {
+  for (const statistic of ["min", "max", "mean", "p50", "p90", "p99"]) {
+    const gauge = registry.getSingleMetric(`nodejs_eventloop_lag_${statistic}_seconds`);
     if (!(gauge instanceof Gauge)) continue;
     const set = gauge.set.bind(gauge) as (labels: object, seconds: number) => void;
-    const mended = (labels: object, seconds: number): void => {
+    const setCorrected = (labels: object, seconds: number): void => {
       const lag = seconds - sampleMs / 1000;
       set(labels, lag > 0 && lag < 1e6 ? lag : 0);
     };
-    Object.assign(gauge, { set: mended });
+    Object.assign(gauge, { set: setCorrected });
   }
 }
 
@@ -53,7 +55,7 @@ function mendLags(registry: Registry): void {
 export function createMetrics() {
   const registry = new Registry();
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: sampleMs });
-  mendLags(registry);
+  correctEventLoopLags(registry);
   const registers = [registry];
   const gauge = (name: string, help: string, labelNames: string[] = []) =>
     new Gauge({ name: `smalti_${name}`, help, labelNames, registers });
@@ -110,7 +112,7 @@ export function createMetrics() {
 export type Metrics = ReturnType<typeof createMetrics>;
 
 /** Metrics for alerts. */
-function healthMetrics({ gauge }: Pick<Makers, "gauge">) {
+function healthMetrics({ gauge }: Pick<MetricFactories, "gauge">) {
   return {
     confirmed: gauge(
       "confirmed_timestamp_seconds",
@@ -125,10 +127,10 @@ function healthMetrics({ gauge }: Pick<Makers, "gauge">) {
 }
 
 /** Metrics about the links between writers. */
-function linkMetrics({ gauge, counter }: Makers, registers: Registry[]) {
+function linkMetrics({ gauge, counter }: MetricFactories, registers: Registry[]) {
   return {
     peers: gauge("peers", "Other writers that this host is linked to"),
-    linkBytes: new Total({
+    linkBytes: new MirroredCounter({
       name: "smalti_link_sent_bytes",
       help: "Bytes sent to other writers, before TLS",
       registers,
@@ -144,7 +146,7 @@ function linkMetrics({ gauge, counter }: Makers, registers: Registry[]) {
 }
 
 /** Metrics about other hosts. */
-function accountabilityMetrics({ gauge, counter }: Makers) {
+function accountabilityMetrics({ gauge, counter }: MetricFactories) {
   return {
     opinion: gauge("opinion", "Opinion on another writer: 0 ok, 1 suspected, 2 dead", ["host"]),
     challenges: counter(

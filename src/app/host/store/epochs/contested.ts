@@ -15,8 +15,8 @@ import { isAliveAfter } from "../../../../core/proof/index.ts";
 import type { StateStore } from "../../../../io/ports/index.ts";
 
 /**
- * Proof that administrators refounded a network while its committee lived. Two networks have one name then. This host
- * orders in neither of them until its operator chooses one.
+ * Proof that administrators refounded a network while its committee was still alive, so that two networks share one
+ * name. This host takes part in the consensus of neither until its operator chooses one.
  */
 export interface Contest {
   /** Digest of the body of the administrators' document. */
@@ -27,10 +27,10 @@ export interface Contest {
   readonly signers: readonly PublicKey[];
 }
 
-/** Decisions that are remembered. The oldest make room. */
+/** Most operator decisions that are remembered. The oldest are dropped. */
 const decisionsMax = 64;
 
-/** Stores a contest. From its next start on, the host orders nothing and only serves. */
+/** Stores a contest. From its next start on, the host only serves, and takes no part in consensus. */
 export function keepContest(
   state: Pick<StateStore, "write">,
   { document, note, signers }: Contest,
@@ -39,7 +39,7 @@ export function keepContest(
   state.write([[stateKeys.contested, wire]]);
 }
 
-/** Returns the contest on which the operator has not decided yet, if there is one. */
+/** Returns the contest that awaits the operator's decision, if there is one. */
 export function contestIn(state: Pick<StateStore, "get">): Contest | undefined {
   const stored = state.get(stateKeys.contested);
   if (stored === undefined) return undefined;
@@ -58,19 +58,20 @@ export function contestIn(state: Pick<StateStore, "get">): Contest | undefined {
   return contest.ok ? contest.value : undefined;
 }
 
-function decisionsIn(state: Pick<StateStore, "get">): readonly Digest[] {
+function readDecisions(state: Pick<StateStore, "get">): readonly Digest[] {
   const stored = state.get(stateKeys.decided);
   const decided = stored && read(stored, list(digest, decisionsMax), "decisions");
   return decided?.ok ? decided.value : [];
 }
 
 /**
- * Records the operator's decision: the document does not stop this host again. Returns false if nothing is contested.
+ * Records the operator's decision, so that the document does not stop this host again. Returns false if nothing is
+ * contested.
  */
 export function decideContest(state: Pick<StateStore, "get" | "write">): boolean {
   const contest = contestIn(state);
   if (contest === undefined) return false;
-  const decided = [...decisionsIn(state), contest.document].slice(-decisionsMax);
+  const decided = [...readDecisions(state), contest.document].slice(-decisionsMax);
   state.write([
     [stateKeys.contested, undefined],
     [stateKeys.decided, encode(decided.map(fromHex))],
@@ -80,13 +81,13 @@ export function decideContest(state: Pick<StateStore, "get" | "write">): boolean
 
 /** Whether the operator has decided on a document. */
 export function isDecided(state: Pick<StateStore, "get">, document: Digest): boolean {
-  return decisionsIn(state).includes(document);
+  return readDecisions(state).includes(document);
 }
 
 /**
- * Whether this host refuses to go on in the epoch `to`. It does not give up what a quorum certified for a network that
- * was refounded without it, and joins no network that its operator refused. `note` is the newest checkpoint of this
- * host.
+ * Whether this host refuses to continue in the epoch `to`. It does not abandon what a quorum certified in favour of a
+ * network that was refounded without it, and it joins no network that its operator rejected. `note` is this host's
+ * newest checkpoint.
  */
 export function isRefused(
   to: Network,

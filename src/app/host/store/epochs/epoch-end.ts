@@ -11,7 +11,10 @@ import { stateIn } from "../stored-state.ts";
 /** The second-to-last leaf of an epoch names the next epoch. The last one is the state, as at every checkpoint. */
 const leafFromEnd = 2;
 
-/** Returns the hop out of an epoch, if this host has reached the end of the epoch and a quorum certified it. */
+/**
+ * Returns the hop (epoch-change proof) out of an epoch, if this host has reached the epoch's end and a quorum certified
+ * it.
+ */
 export function hopAtEnd(store: StateStore, { group, epoch }: Network): Uint8Array | undefined {
   const state = stateIn(store);
   const next = state?.membership.next;
@@ -41,7 +44,7 @@ export function* hopsIn(
   for (const [, wire] of store.range(range)) yield wire;
 }
 
-/** Stores the hop out of an epoch. Everything after that epoch is verified through it. */
+/** Stores the hop out of an epoch. All later epochs are verified through it. */
 export function keepHop(
   store: Pick<StateStore, "write">,
   { group, epoch }: Pick<Network, "group" | "epoch">,
@@ -55,19 +58,19 @@ export function inNewestEpoch(store: Pick<StateStore, "range">, trust: Trust): N
   return walkHops(trust, hopsIn(store, trust.network, trust.network.epoch));
 }
 
-/** Whether the stored state ends exactly where an epoch or group begins, so that this host can go on in it. */
+/** Whether the stored state ends exactly where an epoch or group begins, so that this host can continue in it. */
 export function hasReached(store: StateStore, { parent, group }: Network): boolean {
   if (parent === undefined) return false;
   const { at, network } = parent;
-  const isEpoch = network.group === group && parent.at.refounded === undefined;
-  const state = stateIn(store, isEpoch ? stateKeys.mirror : stateKeys.certifiedState);
-  if (state === undefined || (isEpoch && state.membership.next === undefined)) return false;
+  const isEpochChange = network.group === group && parent.at.refounded === undefined;
+  const state = stateIn(store, isEpochChange ? stateKeys.mirror : stateKeys.certifiedState);
+  if (state === undefined || (isEpochChange && state.membership.next === undefined)) return false;
   return state.log.size === at.size && equalBytes(rootOf(state.log), at.root);
 }
 
 /**
  * Returns the writes that turn the data of an epoch into those of the next one. Throws STORAGE_BEFORE_EPOCH if this
- * host has not reached the end of the epoch before.
+ * host has not reached the end of the previous epoch.
  */
 export function successorWrites(
   store: StateStore,
@@ -80,24 +83,24 @@ export function successorWrites(
       "STORAGE_BEFORE_EPOCH",
       `epoch ${network.epoch} begins at ${at?.size ?? "?"} leaves of the log, but the data of this host end at ${state?.log.size ?? 0}; remove the directories "state" and "log" to follow the network from the beginning`,
     );
-  const begun = encodeState(successorState(state, network));
-  const beyond = [logSpaces.batch, logSpaces.certificate].flatMap((space) => {
+  const startState = encodeState(successorState(state, network));
+  const voidEntries = [logSpaces.batch, logSpaces.certificate].flatMap((space) => {
     const start = `${space}/${padded(state.commit.index + 1)}`;
     return [...store.range({ start, end: `${space}0` })].map(([key]) => [key, undefined] as const);
   });
   return [
-    // What the old committee ordered beyond its last commit is void.
-    ...beyond,
+    // Batches that the old committee ordered after its last commit are void.
+    ...voidEntries,
     [logKeys.newest, undefined],
     // If this committee never certifies anything, the network can be refounded from here.
-    [stateKeys.certifiedState, begun],
-    [stateKeys.mirror, begun],
+    [stateKeys.certifiedState, startState],
+    [stateKeys.mirror, startState],
   ];
 }
 
 /**
- * Returns the protocols that read the batches of a network: one for each of its epochs and groups, up to its last
- * batch.
+ * Returns one span for each epoch and group in a network's history: the index of its last batch, and the protocol that
+ * decodes its batches.
  */
 export function stagesOf(
   network: Network,
@@ -109,11 +112,11 @@ export function stagesOf(
   }));
 }
 
-/** Returns the protocol that reads the batch at an index. */
+/** Returns the protocol that decodes the batch at an index. */
 export function protocolAt(
-  stages: ReturnType<typeof stagesOf>,
+  spans: ReturnType<typeof stagesOf>,
   index: number,
 ): Network["consensus"] {
-  const stage = stages.find(({ last }) => index <= last);
-  return defined(stage, "the last stage has no end").protocol;
+  const span = spans.find(({ last }) => index <= last);
+  return defined(span, "the last stage has no end").protocol;
 }

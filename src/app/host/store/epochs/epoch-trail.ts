@@ -14,78 +14,81 @@ import { batchEntryOf } from "../log/batch-entry.ts";
 import { isBefore, positionBytes, positionOf } from "../log/positions.ts";
 import { isAt, type StoredStage, stageBytes, stageOfBytes } from "./stored-stage.ts";
 
-/** Name of the trail's directory. Its positions are those of the log beside it, so it is removed with that. */
+/** Name of the trail's directory. The trail stores positions in the write-ahead log, so both are removed together. */
 export const trailName = "epochs";
 
-/** A stage that this host entered, and the log position from which the records belong to it. */
+/** An epoch that this host entered, and the position in the write-ahead log at which its records begin. */
 export interface Entered extends StoredStage {
   readonly from: Position;
 }
 
-/** What a host needs beside its log and its snapshots to rebuild its state after the first epoch. */
+/** What a host needs, besides its write-ahead log and its snapshots, to rebuild its state after the first epoch. */
 export interface Trail {
-  /** Oldest first. The stage of the genesis begins with the log, and is not among them. */
+  /** Oldest first. The genesis epoch begins with the write-ahead log, and is not listed. */
   readonly entered: readonly Entered[];
-  /** Entries of the state store that the order does not determine: hops, a contest, and decisions on contests. */
+  /**
+   * Entries of the state store that execution cannot reproduce: hops, a contested refounding, and decisions on those.
+   */
   readonly entries: ReadonlyMap<string, Uint8Array>;
 }
 
 /**
- * Record types. `entered` has a position and a stage. `entry` has the length of a key in one byte, the key and its value;
- * an empty value removes the key. `void` cancels all records before it.
+ * Record types. `entered` has a position, a group and an epoch. `entry` has the length of a key in one byte, the key
+ * and its value; an empty value removes the key. `void` cancels all records before it.
  */
-const types = { entered: 1, entry: 2, void: 3 } as const;
-const beginning = positionOf(undefined);
-const positionLength = positionBytes(beginning).length;
-const none: Trail = { entered: [], entries: new Map() };
+const recordTypes = { entered: 1, entry: 2, void: 3 } as const;
+const logStart = positionOf(undefined);
+const positionLength = positionBytes(logStart).length;
+const emptyTrail: Trail = { entered: [], entries: new Map() };
 
-type Row = readonly [type: number, bytes: Uint8Array];
+type TrailRecord = readonly [type: number, bytes: Uint8Array];
 
-/** Keeps the {@link Trail} of a data directory, in a small log of its own. */
+/** Stores the {@link EpochTrailData} of a data directory, in a small record log of its own. */
 export class EpochTrail {
   readonly #files: FileSystem;
   readonly #directory: string;
-  #known: Trail | undefined;
-  /** How far the log is known to be durable. */
-  #end = beginning;
+  #cached: Trail | undefined;
+  /** How far the trail's log is known to be durable. */
+  #end = logStart;
 
   constructor(files: FileSystem, dataDirectory: string) {
     this.#files = files;
     this.#directory = join(dataDirectory, trailName);
   }
 
-  /** Returns what is stored. Throws STORAGE_*. */
+  /** Returns the stored trail. Throws STORAGE_*. */
   async read(): Promise<Trail> {
-    this.#known ??= await this.#load();
-    return this.#known;
+    this.#cached ??= await this.#load();
+    return this.#cached;
   }
 
   async #load(): Promise<Trail> {
     const names = await this.#files.readdir(this.#directory).catch((error: unknown) => {
       if ((error as { code?: unknown }).code === "ENOENT") return [];
-      throw this.#failure(error);
+      throw this.#toStorageError(error);
     });
-    return names.length === 0 ? none : this.#with(trailIn);
+    return names.length === 0 ? emptyTrail : this.#withLog(readTrail);
   }
 
   /**
-   * Records durably that the log belongs to `network` from a position on. Call it before the first record of that stage
-   * is logged. It adds what `state` knows and the trail lacks: an earlier release kept none. Throws STORAGE_*.
+   * Records durably that the write-ahead log belongs to `network` from a position on. Call it before the first record
+   * of that epoch is logged. It also adds what `state` has and the trail lacks, because earlier releases kept no trail.
+   * Throws STORAGE_*.
    */
   async enter(
     network: Network,
     { from, state }: { readonly from: Position; readonly state: StateStore },
   ): Promise<void> {
-    const rows = missingRows(await this.read(), { network, from, state });
-    if (rows.length === 0) return;
-    this.#known = await this.#with(async (log) => {
-      for (const [type, bytes] of rows) log.append(type, bytes);
+    const records = missingRecords(await this.read(), { network, from, state });
+    if (records.length === 0) return;
+    this.#cached = await this.#withLog(async (log) => {
+      for (const [type, bytes] of records) log.append(type, bytes);
       await log.sync();
-      return trailIn(log);
+      return readTrail(log);
     });
   }
 
-  async #with<T>(work: (log: RecordLog) => Promise<T>): Promise<T> {
+  async #withLog<T>(work: (log: RecordLog) => Promise<T>): Promise<T> {
     try {
       const options = { directory: this.#directory, durable: this.#end, files: this.#files };
       const log = await openRecordLog(options);
@@ -93,27 +96,27 @@ export class EpochTrail {
       this.#end = log.end;
       return result;
     } catch (error) {
-      throw this.#failure(error);
+      throw this.#toStorageError(error);
     }
   }
 
-  #failure(cause: unknown): unknown {
+  #toStorageError(cause: unknown): unknown {
     if (!(cause instanceof Error) || cause instanceof StorageError) return cause;
-    const why = `cannot open ${this.#directory}: ${cause.message}; repair the disk or its permissions and start again`;
-    return new StorageError("STORAGE_OPEN_FAILED", why, { cause });
+    const message = `cannot open ${this.#directory}: ${cause.message}; repair the disk or its permissions and start again`;
+    return new StorageError("STORAGE_OPEN_FAILED", message, { cause });
   }
 }
 
-async function trailIn(log: RecordLog): Promise<Trail> {
+async function readTrail(log: RecordLog): Promise<Trail> {
   let entered: Entered[] = [];
   const entries = new Map<string, Uint8Array>();
-  for await (const { type, bytes } of log.scan(beginning)) {
-    if (type === types.entered) {
+  for await (const { type, bytes } of log.scan(logStart)) {
+    if (type === recordTypes.entered) {
       entered.push({ ...stageOfBytes(bytes.subarray(positionLength)), from: positionOf(bytes) });
-    } else if (type === types.entry) {
+    } else if (type === recordTypes.entry) {
       const end = 1 + (bytes[0] ?? 0);
       entries.set(Buffer.from(bytes.subarray(1, end)).toString(), bytes.subarray(end));
-    } else if (type === types.void) {
+    } else if (type === recordTypes.void) {
       entered = [];
       entries.clear();
     }
@@ -122,48 +125,54 @@ async function trailIn(log: RecordLog): Promise<Trail> {
 }
 
 /**
- * Returns the records that make a trail end in `network`. Entries come first, so that each stage has the hops that lead
- * to it.
+ * Returns the records that make a trail end in `network`. Entries come first, so that each epoch is preceded by the
+ * hops that lead to it.
  */
-function missingRows(
+function missingRecords(
   trail: Trail,
-  of: { readonly network: Network; readonly from: Position; readonly state: StateStore },
-): readonly Row[] {
-  const { network, from, state } = of;
+  target: { readonly network: Network; readonly from: Position; readonly state: StateStore },
+): readonly TrailRecord[] {
+  const { network, from, state } = target;
   const lineage = lineageOf(network);
   const last = trail.entered.at(-1);
-  const at = last === undefined ? 0 : lineage.findIndex((one) => isAt(last, one));
-  const isElsewhere =
+  const lastIndex =
+    last === undefined ? 0 : lineage.findIndex((candidate) => isAt(last, candidate));
+  const hasOtherStart =
     last !== undefined &&
     isAt(last, network) &&
     !equalBytes(positionBytes(last.from), positionBytes(from));
-  // The host went back, and will log records of an earlier stage behind those of a later one.
-  if (at < 0 || isElsewhere) return [[types.void, new Uint8Array(0)], ...missingRows(none, of)];
-  const entered = lineage.slice(at + 1).flatMap((stage, i, later): Row[] => {
-    const start = stage === network ? from : firstPosition(state, stage, later[i + 1]);
-    return start ? [[types.entered, concatBytes([positionBytes(start), stageBytes(stage)])]] : [];
+  // The host was rewound, and will log records of an earlier epoch after those of a later one.
+  if (lastIndex < 0 || hasOtherStart)
+    return [[recordTypes.void, new Uint8Array(0)], ...missingRecords(emptyTrail, target)];
+  const entered = lineage.slice(lastIndex + 1).flatMap((epoch, i, later): TrailRecord[] => {
+    const start = epoch === network ? from : firstPosition(state, epoch, later[i + 1]);
+    return start
+      ? [[recordTypes.entered, concatBytes([positionBytes(start), stageBytes(epoch)])]]
+      : [];
   });
   return [...changedEntries(trail, state), ...entered];
 }
 
-function* changedEntries({ entries }: Trail, state: StateStore): Generator<Row> {
-  const nothing = new Uint8Array(0);
+function* changedEntries({ entries }: Trail, state: StateStore): Generator<TrailRecord> {
+  const empty = new Uint8Array(0);
   const hops = state.range({ start: `${keySpaces.hop}/`, end: `${keySpaces.hop}0` });
   const contests = [stateKeys.contested, stateKeys.decided].map(
-    (key) => [key, state.get(key) ?? nothing] as const,
+    (key) => [key, state.get(key) ?? empty] as const,
   );
   for (const [key, value] of [...hops, ...contests])
-    if (!equalBytes(entries.get(key) ?? nothing, value))
-      yield [types.entry, concatBytes([Uint8Array.of(key.length), Buffer.from(key), value])];
+    if (!equalBytes(entries.get(key) ?? empty, value))
+      yield [recordTypes.entry, concatBytes([Uint8Array.of(key.length), Buffer.from(key), value])];
 }
 
-/** Returns the first log position that the batches of an ended stage need; `undefined` if the log has none of them. */
+/** Returns the first log position that the batches of an ended epoch need; `undefined` if the log has none of them. */
 function firstPosition(
   state: StateStore,
-  stage: Network,
+  epoch: Network,
   next: Network | undefined,
 ): Position | undefined {
-  const [start, end] = [stage, next].map((one) => (one?.parent?.at.commit.index ?? 0) + 1);
+  const [start, end] = [epoch, next].map(
+    (candidate) => (candidate?.parent?.at.commit.index ?? 0) + 1,
+  );
   let first: Position | undefined;
   for (let index = start ?? 0; index < (end ?? 0); index++) {
     const entry = batchEntryOf(state, index);

@@ -27,11 +27,11 @@ type Writes = (readonly [string, Uint8Array | undefined])[];
 export function fractionWrites(store: StateStore, network: Network): Writes {
   const certified = stateIn(store, stateKeys.certifiedState);
   const at = network.parent?.at;
-  const isThere =
+  const isAtCheckpoint =
     certified !== undefined &&
     certified.log.size === at?.size &&
     equalBytes(rootOf(certified.log), at.root);
-  if (!isThere)
+  if (!isAtCheckpoint)
     throw new StorageError(
       "STORAGE_BEFORE_SPLIT",
       `the group begins at ${at?.size ?? "?"} leaves of the log, but the newest certified state of this host has ${certified?.log.size ?? 0}; remove the directories "state" and "log" to follow the group from the beginning, as a reader`,
@@ -40,7 +40,7 @@ export function fractionWrites(store: StateStore, network: Network): Writes {
   const begin = isRefounded ? refoundedState : fractionState;
   const { state, writes } = begin(certified, network);
   return [
-    ...[...removals(store, certified, isRefounded)].map((key) => [key, undefined] as const),
+    ...[...keysToRemove(store, certified, isRefounded)].map((key) => [key, undefined] as const),
     ...writes,
     [stateKeys.mirror, encodeState(state)],
     // Clients get this checkpoint until the new committee has certified another one.
@@ -50,21 +50,25 @@ export function fractionWrites(store: StateStore, network: Network): Writes {
     ...(isRefounded
       ? []
       : ([[logKeys.snapshot], [logKeys.made]] as const).map(([key]) => [key, undefined] as const)),
-    ...completeWrites(store, state.height),
+    ...lowerCompleteHeight(store, state.height),
   ];
 }
 
-/** Lowers the newest complete height to `height`, the newest one that is left. */
-function completeWrites(store: StateStore, height: number): Writes {
+/** Lowers the newest complete height to `height`, the newest one that remains. */
+function lowerCompleteHeight(store: StateStore, height: number): Writes {
   const complete = store.get(stateKeys.complete);
   if (complete === undefined || readBigEndian(complete) <= height) return [];
   return [[stateKeys.complete, bigEndian(height, 6)]];
 }
 
-/** Yields the keys of what the old group did after the checkpoint. */
-function* removals(store: StateStore, state: MirrorState, isSameGroup: boolean): Generator<string> {
+/** Yields the keys that the old group wrote after the checkpoint. */
+function* keysToRemove(
+  store: StateStore,
+  state: MirrorState,
+  isSameGroup: boolean,
+): Generator<string> {
   const { height, log, commit, messages, tsMs } = state;
-  const after: readonly (readonly [string, number])[] = [
+  const firstRemoved: readonly (readonly [string, number])[] = [
     [keySpaces.height, height + 1],
     [keySpaces.leaf, log.size],
     [keySpaces.skip, log.size],
@@ -74,38 +78,44 @@ function* removals(store: StateStore, state: MirrorState, isSameGroup: boolean):
     [logSpaces.certificate, commit.index + 1],
     [keySpaces.messages, messages],
   ];
-  for (const [kind, from] of after) yield* keysFrom(store, `${kind}/${padded(from)}`, `${kind}0`);
-  const isLater: readonly (readonly [string, (key: string, value: Uint8Array) => boolean])[] = [
-    [keySpaces.update, (_, value) => leafOf(decodeOutcome(value)) >= log.size],
-    // A new group starts without convictions: after the checkpoint some members knew of proofs that others did not.
+  for (const [space, from] of firstRemoved)
+    yield* keysInRange(store, `${space}/${padded(from)}`, `${space}0`);
+  const removalRules: readonly (readonly [string, (key: string, value: Uint8Array) => boolean])[] =
     [
-      keySpaces.conviction,
-      (_, value) => !isSameGroup || leafOf(decodeConviction(value)) >= log.size,
-    ],
-    [keySpaces.readerProof, () => true],
-    // A new group counts its epochs from the beginning.
-    [
-      keySpaces.snapshot,
-      (_, value) => !isSameGroup || leafOf(decodeSnapshotRecord(value)) >= log.size,
-    ],
-    [keySpaces.seal, () => !isSameGroup],
-    [keySpaces.jointKey, () => !isSameGroup],
-    // Clients of the broadcast are forgotten in any case.
-    [keySpaces.appender, () => true],
-    [keySpaces.appenderTurn, () => true],
-    [keySpaces.history, (key) => Number.parseInt(key.slice(key.lastIndexOf("/") + 1), 16) > height],
-    // The last change of such a path is then looked up in its history.
-    [keySpaces.lastChange, (_, value) => readBigEndian(value) > tsMs],
-  ];
-  for (const [kind, isGone] of isLater)
-    for (const [key, value] of store.range({ start: `${kind}/`, end: `${kind}0` }))
-      if (isGone(key, value)) yield key;
+      [keySpaces.update, (_, value) => leafIndexOf(decodeOutcome(value)) >= log.size],
+      // A new group starts without convictions, because after the checkpoint some members knew of proofs that others did
+      // not.
+      [
+        keySpaces.conviction,
+        (_, value) => !isSameGroup || leafIndexOf(decodeConviction(value)) >= log.size,
+      ],
+      [keySpaces.readerProof, () => true],
+      // A new group counts its epochs from the beginning.
+      [
+        keySpaces.snapshot,
+        (_, value) => !isSameGroup || leafIndexOf(decodeSnapshotRecord(value)) >= log.size,
+      ],
+      [keySpaces.seal, () => !isSameGroup],
+      [keySpaces.jointKey, () => !isSameGroup],
+      // The records of broadcast clients are always dropped.
+      [keySpaces.appender, () => true],
+      [keySpaces.appenderTurn, () => true],
+      [
+        keySpaces.history,
+        (key) => Number.parseInt(key.slice(key.lastIndexOf("/") + 1), 16) > height,
+      ],
+      // The last change of such a path is then looked up in its history.
+      [keySpaces.lastChange, (_, value) => readBigEndian(value) > tsMs],
+    ];
+  for (const [space, shouldRemove] of removalRules)
+    for (const [key, value] of store.range({ start: `${space}/`, end: `${space}0` }))
+      if (shouldRemove(key, value)) yield key;
 }
 
-function leafOf(record: Result<{ readonly leaf: number }>): number {
+function leafIndexOf(record: Result<{ readonly leaf: number }>): number {
   return record.ok ? record.value.leaf : 0;
 }
 
-function* keysFrom(store: StateStore, start: string, end: string): Generator<string> {
+function* keysInRange(store: StateStore, start: string, end: string): Generator<string> {
   for (const [key] of store.range({ start, end })) yield key;
 }

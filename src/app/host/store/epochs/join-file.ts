@@ -15,8 +15,8 @@ import { writeWhole } from "../../../../io/files/index.ts";
 import { type FileSystem, StorageError } from "../../../../io/ports/index.ts";
 
 /**
- * Records the split in which this host joined a new group. It may join one only, so the file is also beside the keys,
- * which outlive the data.
+ * This file records the split in which this host joined a new group. A host may join only one group, so a copy is
+ * stored next to the keys, which outlive the data.
  */
 const fileName = "joined-split";
 const fileBytesMax = limits.splitPlanBytesMax + 256;
@@ -28,23 +28,27 @@ export async function writeJoin(
   { group, size, plan, wire }: JoinRecord,
 ): Promise<void> {
   const content = encode([fromHex(group), size, fromHex(plan), wire ?? null]);
-  for (const directory of directories) await writeIn(files, directory, content);
+  for (const directory of directories) await writeToDirectory(files, directory, content);
 }
 
-async function writeIn(files: FileSystem, directory: string, content: Uint8Array): Promise<void> {
+async function writeToDirectory(
+  files: FileSystem,
+  directory: string,
+  content: Uint8Array,
+): Promise<void> {
   const path = join(directory, fileName);
   try {
     await replaceContent(files, path, content);
     await files.syncDirectory(directory);
   } catch (cause) {
-    const why = cause instanceof Error ? cause.message : String(cause);
-    throw new StorageError("STORAGE_WRITE_FAILED", `cannot write ${path}: ${why}`, { cause });
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    throw new StorageError("STORAGE_WRITE_FAILED", `cannot write ${path}: ${reason}`, { cause });
   }
 }
 
 /**
- * Writes over the old content before it cuts the file. A host that signs again after a restart writes the same record
- * again, and a crash must not lose the one whose signature has left.
+ * Overwrites the old content before it truncates the file. A host that signs again after a restart rewrites the same
+ * record, and a crash must not lose a record whose signature has already been sent.
  */
 async function replaceContent(files: FileSystem, path: string, content: Uint8Array): Promise<void> {
   const file = await files.open(path, constants.O_RDWR | constants.O_CREAT);
@@ -56,20 +60,23 @@ async function replaceContent(files: FileSystem, path: string, content: Uint8Arr
   }
 }
 
-/** Returns the record of the split in which this host left `group`. Others are of earlier groups. */
+/** Returns the record of the split in which this host left `group`. Records of earlier groups are ignored. */
 export async function readJoin(
   files: FileSystem,
   directories: Iterable<string>,
   group: Digest,
 ): Promise<JoinRecord | undefined> {
   for (const directory of directories) {
-    const record = await readIn(files, directory);
+    const record = await readFromDirectory(files, directory);
     if (record?.group === group) return record;
   }
   return undefined;
 }
 
-async function readIn(files: FileSystem, directory: string): Promise<JoinRecord | undefined> {
+async function readFromDirectory(
+  files: FileSystem,
+  directory: string,
+): Promise<JoinRecord | undefined> {
   if (!(await files.readdir(directory)).includes(fileName)) return undefined;
   const file = await files.open(join(directory, fileName), constants.O_RDONLY);
   try {

@@ -6,7 +6,7 @@ import type { StateStore } from "../../../../io/ports/index.ts";
 const splitsMax = 64;
 const splitsShape = list(bytes(limits.bulkBytesMax), splitsMax);
 
-/** Returns the founding documents of the known groups with the same past. */
+/** Returns the founding documents of the known groups that share this group's history. */
 export function splitsIn(state: Pick<StateStore, "get">): readonly Uint8Array[] {
   const stored = state.get(stateKeys.splits);
   const wires = stored === undefined ? undefined : read(stored, splitsShape, "splits");
@@ -14,12 +14,12 @@ export function splitsIn(state: Pick<StateStore, "get">): readonly Uint8Array[] 
 }
 
 /**
- * Stores another founding document. Returns false if it was known. If there are too many, it replaces the newest one. So
- * the ones before stay, whoever founds group after group.
+ * Stores another founding document. Returns false if it was already known. At the limit it replaces the newest one, so
+ * an attacker who founds group after group cannot evict the earlier ones.
  */
 export function keepSplit(state: Pick<StateStore, "get" | "write">, wire: Uint8Array): boolean {
   const known = splitsIn(state);
-  if (known.some((one) => equalBytes(one, wire))) return false;
+  if (known.some((stored) => equalBytes(stored, wire))) return false;
   state.write([[stateKeys.splits, encode([...known.slice(0, splitsMax - 1), wire])]]);
   return true;
 }

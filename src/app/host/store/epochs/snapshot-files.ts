@@ -8,7 +8,7 @@ import type { FileSystem } from "../../../../io/ports/index.ts";
 
 /**
  * Stores the pieces of snapshots of the replicated state, one file each, named by its digest. They are not in the blob
- * store, because published content has other rules of retention.
+ * store, because published content has different retention rules.
  */
 export class SnapshotFiles {
   readonly #files: FileSystem;
@@ -62,11 +62,12 @@ export class SnapshotFiles {
     await this.#files.syncDirectory(this.#directory);
   }
 
-  /** Removes all pieces that are not in `kept`. */
-  async keepOnly(kept: ReadonlySet<Digest>): Promise<void> {
+  /** Removes all pieces that are not in `retained`. */
+  async keepOnly(retained: ReadonlySet<Digest>): Promise<void> {
     const names = await this.#files.readdir(this.#directory).catch(() => []);
     for (const name of names)
-      if (isDigest(name) && !kept.has(name)) await this.#files.unlink(join(this.#directory, name));
+      if (isDigest(name) && !retained.has(name))
+        await this.#files.unlink(join(this.#directory, name));
     if (names.length > 0) await this.sync();
   }
 }

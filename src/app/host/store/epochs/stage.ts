@@ -6,7 +6,7 @@ import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { hasReached, hopAtEnd, inNewestEpoch, keepHop } from "./epoch-end.ts";
 import { isAt, type StoredStage, stageIn } from "./stored-stage.ts";
 
-/** The group and epoch in which a host runs now, and its role there. */
+/** The group and epoch in which a host currently runs, and its role there. */
 export interface Stage {
   readonly network: Network;
   /** The network in the newest epoch that this host knows. */
@@ -17,7 +17,7 @@ export interface Stage {
   readonly until: NetworkParent["at"] | undefined;
 }
 
-/** What determines the stage of a host. */
+/** What determines a host's {@link EpochPosition}. */
 export interface StageOf {
   /** The network of the genesis, after the splits that the operator followed. */
   readonly chosen: Network;
@@ -28,8 +28,8 @@ export interface StageOf {
 }
 
 /**
- * Returns the network in the newest epoch that this host knows. If the data end with an epoch, it stores the hop into
- * the next one first.
+ * Returns the network in the newest epoch that this host knows. If the stored state is at the end of an epoch, it first
+ * stores the hop (epoch-change proof) into the next one.
  */
 export function newestKnown({
   chosen,
@@ -37,8 +37,8 @@ export function newestKnown({
   verifier,
 }: Pick<StageOf, "chosen" | "state" | "verifier">): Network {
   const newest = inNewestEpoch(state, { network: chosen, verifier });
-  const here = stageIn(state);
-  if (here === undefined || !isAt(here, newest)) return newest;
+  const stored = stageIn(state);
+  if (stored === undefined || !isAt(stored, newest)) return newest;
   const hop = hopAtEnd(state, newest);
   if (hop === undefined) return newest;
   const next = hopTo({ network: newest, verifier }, hop);
@@ -52,33 +52,34 @@ export function newestKnown({
 }
 
 /**
- * Determines the stage from the data of a host. If they have reached the end of an epoch, the host goes on in the next
- * one. Otherwise it first follows up to that end, whatever its role is.
+ * Determines the epoch position from a host's data. If they have reached the end of an epoch, the host continues in the
+ * next one. Otherwise it first follows up to that end, whatever its role.
  */
-export function stageOf(of: StageOf): Stage {
-  const { state, role, nodeKey } = of;
-  const newest = newestKnown(of);
+export function stageOf(inputs: StageOf): Stage {
+  const { state, role, nodeKey } = inputs;
+  const newest = newestKnown(inputs);
   const lineage = lineageOf(newest);
-  const here = stageIn(state);
-  const found = here === undefined ? -1 : lineage.findIndex((one) => isAt(here, one));
-  // A writer with an empty directory, in a group that began with a split, is refused when the store is bound.
-  const isLate = here === undefined && role === "writer" && newest.parent !== undefined;
-  const at = isLate && newest.epoch === 0 ? lineage.length - 1 : Math.max(0, found);
-  const next = lineage[at + 1];
-  const reached = next !== undefined && hasReached(state, next) ? at + 1 : at;
-  const network = lineage[reached] ?? newest;
+  const stored = stageIn(state);
+  const storedIndex =
+    stored === undefined ? -1 : lineage.findIndex((candidate) => isAt(stored, candidate));
+  // A writer with an empty directory, in a group that began with a split, is rejected later by `HostStore.recover`.
+  const isEmptyWriter = stored === undefined && role === "writer" && newest.parent !== undefined;
+  const index = isEmptyWriter && newest.epoch === 0 ? lineage.length - 1 : Math.max(0, storedIndex);
+  const next = lineage[index + 1];
+  const currentIndex = next !== undefined && hasReached(state, next) ? index + 1 : index;
+  const network = lineage[currentIndex] ?? newest;
   const member = network.writers.find((writer) => writer.nodeKey === nodeKey)?.index;
   const self = network === newest && role === "writer" ? member : undefined;
-  return { network, newest, self, until: lineage[reached + 1]?.parent?.at };
+  return { network, newest, self, until: lineage[currentIndex + 1]?.parent?.at };
 }
 
-/** Whether the data have reached the end of this stage, so that nothing is left to follow in it. */
+/** Whether the data have reached the end of this epoch, so that it has no more batches to follow. */
 export function isPassed(
   state: StateStore,
   { network, newest }: Pick<Stage, "network" | "newest">,
 ): boolean {
   const lineage = lineageOf(newest);
-  const next = lineage[lineage.findIndex((one) => isAt(one, network)) + 1];
+  const next = lineage[lineage.findIndex((candidate) => isAt(candidate, network)) + 1];
   return next !== undefined && next !== network && hasReached(state, next);
 }
 
@@ -91,20 +92,21 @@ export interface FollowedStage {
 }
 
 /**
- * Returns a fault if a follower must learn what became of its group or epoch before a host of this network can serve
+ * Returns a fault if a follower must learn what happened to its group or epoch before a host of this network can serve
  * it. Faults: OTHER_GROUP, OTHER_EPOCH.
  */
-export function stageFault(network: Network, asked: FollowedStage): Result<never> | undefined {
-  const { group, epoch, known, commit } = asked;
+export function stageFault(network: Network, follower: FollowedStage): Result<never> | undefined {
+  const { group, epoch, known, commit } = follower;
   const lineage = lineageOf(network);
-  const at = lineage.findIndex((one) => isAt(asked, one));
+  const index = lineage.findIndex((candidate) => isAt(follower, candidate));
   const isSameGroup = group === network.group;
-  if (at < 0 && isSameGroup)
+  if (index < 0 && isSameGroup)
     return fail("OTHER_EPOCH", `this host is in epoch ${network.epoch}, not in ${epoch}`);
-  const next = lineage[at + 1];
-  const isBefore = at >= 0 && commit < (next?.parent?.at.commit.index ?? Number.POSITIVE_INFINITY);
-  const isKnown = next?.group !== group || known > epoch;
-  if (isBefore && isKnown) return undefined;
+  const next = lineage[index + 1];
+  const isBeforeEnd =
+    index >= 0 && commit < (next?.parent?.at.commit.index ?? Number.POSITIVE_INFINITY);
+  const knowsEnd = next?.group !== group || known > epoch;
+  if (isBeforeEnd && knowsEnd) return undefined;
   return isSameGroup || next?.group === group
     ? fail("OTHER_EPOCH", `epoch ${epoch} has ended; see /.smalti/epochs`)
     : fail(

@@ -45,33 +45,33 @@ export interface NamedSnapshot extends SnapshotRef {
   readonly epoch: number;
 }
 
-function encodeNamed({ epoch, digest: name, bytes }: NamedSnapshot): Uint8Array {
-  return encode([epoch, fromHex(name), bytes]);
+function encodeSnapshotRef({ epoch, digest: hash, bytes }: NamedSnapshot): Uint8Array {
+  return encode([epoch, fromHex(hash), bytes]);
 }
 
-const namedShape: Shape<NamedSnapshot> = (value, what) => {
-  const [epoch, name, bytes] = fields(3)(value, what);
+const snapshotShape: Shape<NamedSnapshot> = (value, what) => {
+  const [epoch, hash, bytes] = fields(3)(value, what);
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-    digest: digest(name, `${what}.digest`),
+    digest: digest(hash, `${what}.digest`),
     bytes: natural(limits.snapshotListBytesMax)(bytes, `${what}.bytes`),
   };
 };
 
-function namedIn(state: Pick<StateStore, "get">, key: string): NamedSnapshot | undefined {
+function readSnapshotRef(state: Pick<StateStore, "get">, key: string): NamedSnapshot | undefined {
   const stored = state.get(key);
-  const named = stored && read(stored, namedShape, key);
-  return named?.ok ? named.value : undefined;
+  const snapshot = stored && read(stored, snapshotShape, key);
+  return snapshot?.ok ? snapshot.value : undefined;
 }
 
-/** Returns the snapshot that others can fetch: a quorum confirmed it, and this host has all pieces. */
+/** Returns the snapshot that other hosts can fetch: a quorum confirmed it, and this host has all its pieces. */
 export function snapshotHere(state: Pick<StateStore, "get">): NamedSnapshot | undefined {
-  return namedIn(state, logKeys.snapshot);
+  return readSnapshotRef(state, logKeys.snapshot);
 }
 
-/** Returns the snapshot that this host made since, until a quorum has confirmed it. */
+/** Returns the newer snapshot that this host created, while it awaits confirmation by a quorum. */
 export function madeSnapshot(state: Pick<StateStore, "get">): NamedSnapshot | undefined {
-  return namedIn(state, logKeys.made);
+  return readSnapshotRef(state, logKeys.made);
 }
 
 /**
@@ -87,13 +87,13 @@ export function certifiedName(
   return record?.ok === true && record.value.leaf < size ? record.value : undefined;
 }
 
-/** The stores for snapshots: one for their names, one for their pieces. */
-interface Kept {
+/** The stores for snapshots: `state` has their references, `snapshots` their pieces. */
+interface SnapshotStores {
   readonly state: StateStore;
   readonly snapshots: SnapshotFiles;
 }
 
-// ── making one ──
+// ── creating a snapshot ──
 
 /** The state at the end of an epoch, frozen before the next one changes anything. */
 export interface EndedState {
@@ -105,138 +105,151 @@ export interface EndedState {
   readonly protocol: number;
 }
 
-/** Freezes the state at the end of an epoch, to make a snapshot of it. Returns `undefined` if there is one already. */
+/**
+ * Freezes the state at the end of an epoch, to create a snapshot of it. Returns `undefined` if that snapshot exists.
+ */
 export async function endedState(
   state: StateStore,
   { epoch }: Pick<Network, "epoch">,
 ): Promise<EndedState | undefined> {
   const encoded = state.get(stateKeys.mirror);
-  const isMade = [snapshotHere(state), madeSnapshot(state)].some((one) => one?.epoch === epoch);
-  if (encoded === undefined || isMade) return undefined;
+  const exists = [snapshotHere(state), madeSnapshot(state)].some(
+    (snapshot) => snapshot?.epoch === epoch,
+  );
+  if (encoded === undefined || exists) return undefined;
   const { protocol } = defined(stateIn(state), "the state is stored");
   return { epoch, protocol, entries: await state.frozen(), state: Uint8Array.from(encoded) };
 }
 
 /**
- * Makes the pieces of a snapshot, and pauses after each one for other work. Returns `undefined` if it was stopped, or
+ * Writes the pieces of a snapshot, and yields to other work after each one. Returns `undefined` if it was stopped, or
  * if the state needs too many pieces.
  */
 export async function makeSnapshot(
   { epoch, protocol, entries, state }: EndedState,
-  { state: store, snapshots: files }: Kept,
-  by: { readonly isStopped: () => boolean; readonly pause: () => Promise<void> },
+  { state: store, snapshots: files }: SnapshotStores,
+  control: { readonly isStopped: () => boolean; readonly pause: () => Promise<void> },
 ): Promise<NamedSnapshot | undefined> {
   const pieces: SnapshotRef[] = [];
   for (const piece of cutSnapshot(entries, state)) {
-    if (by.isStopped() || pieces.length >= limits.snapshotPiecesMax) return undefined;
+    if (control.isStopped() || pieces.length >= limits.snapshotPiecesMax) return undefined;
     const ref = snapshotRef(piece);
     await files.put(ref, piece);
     pieces.push(ref);
-    await by.pause();
+    await control.pause();
   }
   const list = encodeSnapshotList({ epoch, protocol, pieces });
-  const named = { epoch, ...snapshotRef(list) };
-  await files.put(named, list);
+  const snapshot = { epoch, ...snapshotRef(list) };
+  await files.put(snapshot, list);
   await files.sync();
-  store.write([[logKeys.made, encodeNamed(named)]]);
-  return named;
+  store.write([[logKeys.made, encodeSnapshotRef(snapshot)]]);
+  return snapshot;
 }
 
 /**
- * Offers the snapshot `made` to others from now on, and removes the pieces of the one before. `undefined` drops the
- * snapshot that was made here, and the one before stays.
+ * Offers the snapshot `created` to other hosts from now on, and removes the pieces of the previous one. Passing
+ * `undefined` drops the unconfirmed snapshot instead, and keeps the previous one.
  */
 export async function keepSnapshot(
-  { state, snapshots }: Kept,
-  made: NamedSnapshot | undefined,
+  { state, snapshots }: SnapshotStores,
+  created: NamedSnapshot | undefined,
 ): Promise<void> {
-  const named = made ?? snapshotHere(state);
+  const snapshot = created ?? snapshotHere(state);
   state.write([
     [logKeys.made, undefined],
-    [logKeys.snapshot, named && encodeNamed(named)],
+    [logKeys.snapshot, snapshot && encodeSnapshotRef(snapshot)],
   ]);
   await removeStrays({ state, snapshots });
 }
 
-/** Removes pieces of snapshots that were never completely made or fetched. */
-export async function removeStrays({ state, snapshots }: Kept): Promise<void> {
-  const kept = new Set<Digest>();
-  for (const named of [snapshotHere(state), madeSnapshot(state)]) {
-    const list = named && (await listOf(snapshots, named));
-    if (named === undefined || !list?.ok) continue;
-    for (const { digest: piece } of [named, ...list.value.pieces]) kept.add(piece);
+/** Removes pieces of snapshots that were never completely created or fetched. */
+export async function removeStrays({ state, snapshots }: SnapshotStores): Promise<void> {
+  const retained = new Set<Digest>();
+  for (const snapshot of [snapshotHere(state), madeSnapshot(state)]) {
+    const list = snapshot && (await listOf(snapshots, snapshot));
+    if (snapshot === undefined || !list?.ok) continue;
+    for (const { digest: piece } of [snapshot, ...list.value.pieces]) retained.add(piece);
   }
-  await snapshots.keepOnly(kept);
+  await snapshots.keepOnly(retained);
 }
 
 /** Reads the list of a snapshot's pieces. Faults: NOT_FOUND, MALFORMED_*. */
 export async function listOf(
   files: SnapshotFiles,
-  named: SnapshotRef,
+  snapshot: SnapshotRef,
 ): Promise<Result<SnapshotList>> {
-  const bytes = await files.read(named);
+  const bytes = await files.read(snapshot);
   return bytes === undefined
     ? fail("NOT_FOUND", "the list of pieces is missing")
     : readSnapshotList(bytes);
 }
 
-async function isWhole(files: SnapshotFiles, { pieces }: SnapshotList): Promise<boolean> {
+async function hasAllPieces(files: SnapshotFiles, { pieces }: SnapshotList): Promise<boolean> {
   for (const piece of pieces) if ((await files.read(piece)) === undefined) return false;
   return true;
 }
 
-/** Finds the snapshots up to an epoch of which all pieces are stored, newest first, without the state that names them. */
+/** Finds the complete snapshots up to an epoch, newest first. It reads only the files, not the state store. */
 export async function wholeSnapshots(
   files: SnapshotFiles,
   epochMax: number,
 ): Promise<readonly NamedSnapshot[]> {
-  const found: NamedSnapshot[] = [];
+  const snapshots: NamedSnapshot[] = [];
   for await (const file of files.all()) {
     const list = file.bytes <= limits.snapshotListBytesMax ? await listOf(files, file) : undefined;
-    if (list?.ok === true && list.value.epoch <= epochMax && (await isWhole(files, list.value)))
-      found.push({ ...file, epoch: list.value.epoch });
+    if (
+      list?.ok === true &&
+      list.value.epoch <= epochMax &&
+      (await hasAllPieces(files, list.value))
+    )
+      snapshots.push({ ...file, epoch: list.value.epoch });
   }
-  return found.sort((a, b) => b.epoch - a.epoch);
+  return snapshots.sort((a, b) => b.epoch - a.epoch);
 }
 
-/** Returns the writes that name such snapshots again. That of the present epoch awaits the quorum's word once more. */
+/**
+ * Returns the writes that register such snapshots again. A quorum must confirm the current epoch's snapshot once more.
+ */
 export function snapshotWrites(
-  found: readonly NamedSnapshot[],
-  present: number,
+  snapshots: readonly NamedSnapshot[],
+  currentEpoch: number,
 ): readonly (readonly [string, Uint8Array | undefined])[] {
-  const made = found.find(({ epoch }) => epoch === present);
-  const older = found.find(({ epoch }) => epoch < present);
+  const created = snapshots.find(({ epoch }) => epoch === currentEpoch);
+  const older = snapshots.find(({ epoch }) => epoch < currentEpoch);
   return [
-    [logKeys.made, made && encodeNamed(made)],
-    [logKeys.snapshot, older && encodeNamed(older)],
+    [logKeys.made, created && encodeSnapshotRef(created)],
+    [logKeys.snapshot, older && encodeSnapshotRef(older)],
   ];
 }
 
-// ── beginning with one ──
+// ── installing a snapshot ──
 
 /** Entries written at a time while a snapshot is installed: some tens of milliseconds of work. */
-const writtenAtOnce = 8192;
+const writeBatchSize = 8192;
 
 /**
- * Installs a snapshot of which all pieces are stored. The data are then those of a host that executed everything up to
- * the beginning of the epoch. After a crash in the middle it must be repeated; until it completes, the data are
- * unusable (see {@link unfinishedTransfer}).
+ * Installs a snapshot whose pieces are all stored. The data then equal those of a host that executed everything up to
+ * the beginning of the epoch. A crash during the installation leaves the data unusable until it is repeated (see {@link
+ * unfinishedTransfer}).
  */
-export async function installSnapshot(kept: Kept, of: Restored): Promise<void> {
-  const { state } = kept;
-  const known = state.get(logKeys.past) ?? bigEndian(lastBatchIn(state), 6);
-  // Batches that were accepted and never executed here may be void, so they are fetched again.
+export async function installSnapshot(
+  stores: SnapshotStores,
+  source: RestoreSource,
+): Promise<void> {
+  const { state } = stores;
+  const lastBeforeGap = state.get(logKeys.past) ?? bigEndian(lastExecutedBatch(state), 6);
+  // Batches that this host accepted but never executed may be void, so they are fetched again.
   for (const key of [logKeys.batch, logKeys.certificate])
-    await removeKeys(state, { start: key(lastBatchIn(state) + 1), end: key(2 ** 47) });
-  const { ended, encoded, next } = await restore(kept, of);
+    await removeKeys(state, { start: key(lastExecutedBatch(state) + 1), end: key(2 ** 47) });
+  const { ended, encoded, next } = await restore(stores, source);
   const { at, network } = next;
   state.write([
     [stateKeys.mirror, encoded],
     [stateKeys.certifiedState, undefined],
     [stateKeys.checkpoint(at.size), Buffer.from(at.note)],
     [logKeys.group, stageBytes(network)],
-    [logKeys.snapshot, encodeNamed(of.named)],
-    [logKeys.past, known],
+    [logKeys.snapshot, encodeSnapshotRef(source.named)],
+    [logKeys.past, lastBeforeGap],
     [stateKeys.begun, bigEndian(ended.height, 6)],
     [logKeys.made, undefined],
     [logKeys.transfer, undefined],
@@ -244,39 +257,42 @@ export async function installSnapshot(kept: Kept, of: Restored): Promise<void> {
   await state.flushed();
 }
 
-interface Restored {
+interface RestoreSource {
   readonly named: NamedSnapshot;
   readonly newest: Network;
 }
 
-/** Replaces all replicated entries with a snapshot. Returns the state at the end of the epoch before, and that end. */
+/**
+ * Replaces all replicated entries with a snapshot. Returns the state at the end of the previous epoch, and that end.
+ */
 export async function restore(
-  { state, snapshots: files }: Kept,
-  { named, newest }: Restored,
+  { state, snapshots: files }: SnapshotStores,
+  { named: snapshot, newest }: RestoreSource,
 ): Promise<{
   readonly ended: MirrorState;
   readonly encoded: Uint8Array;
   readonly next: NetworkParent;
 }> {
-  const [list, next] = [await listOf(files, named), epochOf(newest, named.epoch)];
-  if (!list.ok || next?.parent === undefined) throw broken("its list of pieces is missing");
+  const [list, next] = [await listOf(files, snapshot), epochOf(newest, snapshot.epoch)];
+  if (!list.ok || next?.parent === undefined)
+    throw brokenSnapshotError("its list of pieces is missing");
   const slices: Uint8Array[] = [];
-  const replacement = new Replacement(state);
+  const replacer = new EntryReplacer(state);
   for (const piece of list.value.pieces) {
     const bytes = await files.read(piece);
     const entries =
       bytes === undefined ? fail("NOT_FOUND", "a piece is missing") : readPiece(bytes);
-    if (!entries.ok) throw broken(entries.error.detail);
+    if (!entries.ok) throw brokenSnapshotError(entries.error.detail);
     slices.push(...entries.value.filter(isSlice).map(([, value]) => value));
-    await replacement.put(entries.value.filter((entry) => !isSlice(entry)));
+    await replacer.put(entries.value.filter((entry) => !isSlice(entry)));
   }
-  replacement.end();
+  replacer.end();
   const { at } = next.parent;
   const encoded = Buffer.concat(slices);
   const decoded = decodeState(encoded);
-  const isThere = decoded.ok && decoded.value.log.size === at.size;
-  if (!isThere || !equalBytes(rootOf(decoded.value.log), at.root))
-    throw broken("it is not the state at the end of the epoch before");
+  const hasExpectedSize = decoded.ok && decoded.value.log.size === at.size;
+  if (!hasExpectedSize || !equalBytes(rootOf(decoded.value.log), at.root))
+    throw brokenSnapshotError("it is not the state at the end of the epoch before");
   return { ended: decoded.value, encoded, next: next.parent };
 }
 
@@ -287,35 +303,33 @@ export async function removeReplicated(state: StateStore): Promise<void> {
 }
 
 /** Returns the last batch that this host executed. */
-function lastBatchIn(state: Pick<StateStore, "get">): number {
+function lastExecutedBatch(state: Pick<StateStore, "get">): number {
   return stateIn(state)?.commit.index ?? 0;
 }
 
 /**
- * Marks a snapshot to be installed when this host starts again. From then on the host cannot run without it, so all
+ * Schedules a snapshot to be installed when this host restarts. From then on the host cannot run without it, so all
  * pieces are checked once more. Returns false if one is missing.
  */
 export async function scheduleInstall(
-  { state, snapshots }: Kept,
-  named: NamedSnapshot,
+  { state, snapshots }: SnapshotStores,
+  snapshot: NamedSnapshot,
 ): Promise<boolean> {
-  const list = await listOf(snapshots, named);
-  if (!list.ok || !(await isWhole(snapshots, list.value))) return false;
+  const list = await listOf(snapshots, snapshot);
+  if (!list.ok || !(await hasAllPieces(snapshots, list.value))) return false;
   await snapshots.sync();
-  state.write([[logKeys.transfer, encodeNamed(named)]]);
+  state.write([[logKeys.transfer, encodeSnapshotRef(snapshot)]]);
   await state.flushed();
   return true;
 }
 
-/**
- * Returns the snapshot whose installation is ordered and not complete. It must complete before anything else is done.
- */
+/** Returns the snapshot whose installation is scheduled but unfinished. It must finish before the data are used. */
 export function unfinishedTransfer(state: Pick<StateStore, "get">): NamedSnapshot | undefined {
-  return namedIn(state, logKeys.transfer);
+  return readSnapshotRef(state, logKeys.transfer);
 }
 
 /** Replaces all replicated entries of a store with those of a snapshot, which come in key order. */
-class Replacement {
+class EntryReplacer {
   readonly #state: StateStore;
   #space = 0;
   /** Everything before this key is replaced. */
@@ -326,42 +340,42 @@ class Replacement {
   }
 
   async put(entries: readonly SnapshotEntry[]): Promise<void> {
-    const kept = new Set(entries.map(([key]) => key));
+    const retained = new Set(entries.map(([key]) => key));
     for (const [key] of entries) {
-      while (key.charAt(0) !== replicatedSpaces[this.#space]) this.#next(kept);
+      while (key.charAt(0) !== replicatedSpaces[this.#space]) this.#finishSpace(retained);
     }
     const last = entries.at(-1)?.[0];
-    if (last !== undefined) this.#removeTo(`${last}\0`, kept);
-    for (let i = 0; i < entries.length; i += writtenAtOnce) {
-      this.#state.write(entries.slice(i, i + writtenAtOnce));
+    if (last !== undefined) this.#removeUpTo(`${last}\0`, retained);
+    for (let i = 0; i < entries.length; i += writeBatchSize) {
+      this.#state.write(entries.slice(i, i + writeBatchSize));
       await this.#state.flushed();
     }
   }
 
   /** Removes everything that follows the last entry. */
   end(): void {
-    while (this.#space < replicatedSpaces.length) this.#next(new Set());
+    while (this.#space < replicatedSpaces.length) this.#finishSpace(new Set());
   }
 
-  #next(kept: ReadonlySet<string>): void {
-    this.#removeTo(`${replicatedSpaces[this.#space]}0`, kept);
+  #finishSpace(retained: ReadonlySet<string>): void {
+    this.#removeUpTo(`${replicatedSpaces[this.#space]}0`, retained);
     this.#space++;
     this.#from = `${replicatedSpaces[this.#space]}/`;
     assert(this.#space <= replicatedSpaces.length, "entries come in the order of their kinds");
   }
 
-  #removeTo(end: string, kept: ReadonlySet<string>): void {
-    const gone: [string, undefined][] = [];
+  #removeUpTo(end: string, retained: ReadonlySet<string>): void {
+    const removals: [string, undefined][] = [];
     for (const [key] of this.#state.range({ start: this.#from, end }))
-      if (!kept.has(key)) gone.push([key, undefined]);
-    if (gone.length > 0) this.#state.write(gone);
+      if (!retained.has(key)) removals.push([key, undefined]);
+    if (removals.length > 0) this.#state.write(removals);
     this.#from = end;
   }
 }
 
-function broken(why: string): StorageError {
+function brokenSnapshotError(reason: string): StorageError {
   return new StorageError(
     "STORAGE_SNAPSHOT_BROKEN",
-    `the snapshot of the state cannot be installed: ${why}; remove the directories "state" and "log", and start again`,
+    `the snapshot of the state cannot be installed: ${reason}; remove the directories "state" and "log", and start again`,
   );
 }

@@ -17,22 +17,22 @@ export interface StoredStage {
 
 /** Returns the group and epoch that the data of a state store belong to; `undefined` for an empty store. */
 export function stageIn(state: Pick<StateStore, "get">): StoredStage | undefined {
-  const bound = state.get(logKeys.group);
-  return bound && stageOfBytes(bound);
+  const bytes = state.get(logKeys.group);
+  return bytes && stageOfBytes(bytes);
 }
 
-/** The reverse of {@link stageBytes}. */
-export function stageOfBytes(bound: Uint8Array): StoredStage {
-  const epoch = bound.length > 32 ? readBigEndian(bound.subarray(32)) : 0;
-  return { group: toHex(bound.subarray(0, 32)) as Digest, epoch };
+/** The inverse of {@link encodeGroupEpoch}. */
+export function stageOfBytes(bytes: Uint8Array): StoredStage {
+  const epoch = bytes.length > 32 ? readBigEndian(bytes.subarray(32)) : 0;
+  return { group: toHex(bytes.subarray(0, 32)) as Digest, epoch };
 }
 
-/** Encodes a stage for the state store. */
+/** Encodes a group and epoch for the state store. */
 export function stageBytes({ group, epoch }: StoredStage): Uint8Array {
   return concatBytes([fromHex(group), ...(epoch === 0 ? [] : [bigEndian(epoch, 6)])]);
 }
 
 /** Whether both are the same group in the same epoch. */
-export function isAt(stage: StoredStage, { group, epoch }: StoredStage): boolean {
-  return stage.group === group && stage.epoch === epoch;
+export function isAt(other: StoredStage, { group, epoch }: StoredStage): boolean {
+  return other.group === group && other.epoch === epoch;
 }

@@ -16,15 +16,17 @@ import type { PastBatches } from "./past-batches.ts";
 /** A certificate is stored after this many batches or logged bytes, so that every requested range has one. */
 const certificateEvery = { batches: 50, bytes: 1 << 20 };
 
-/** Longest chain of commits in one answer, in bytes. Its decoder bounds the items, which take ten bytes on average. */
+/**
+ * Longest chain of commits in one response, in bytes. Its decoder bounds the items, which take ten bytes on average.
+ */
 const chainBytesMax = Math.min(limits.syncBytesMax, 8 * limits.decodeItemsMax);
-/** Most batches in one answer. With so many, a host that lags catches up faster than the others advance. */
-const farMax = 500;
+/** Most batches in one response. This many let a lagging host catch up faster than the others advance. */
+const batchesPerResponseMax = 500;
 
-type Reader = Pick<RecordLog, "read">;
-type Logged = Awaited<ReturnType<Reader["read"]>>;
+type LogReader = Pick<RecordLog, "read">;
+type StoredRecord = Awaited<ReturnType<LogReader["read"]>>;
 
-/** The batches of an epoch or group, which end with `last`, and the protocol that reads them. */
+/** The batches of an epoch or group, which end with `last`, and the protocol that decodes them. */
 export interface Stage {
   readonly last: number;
   readonly protocol: Protocol;
@@ -38,19 +40,19 @@ const certificateShape: Shape<Certificate> = (value, what) => {
   };
 };
 
-/** Serves batches, with the certificates that prove them, to readers and to writers that lag. */
+/** Serves batches, with the certificates that prove them, to readers and to lagging writers. */
 export class BatchArchive {
   readonly #state: StateStore;
   readonly #log: RecordLog;
   readonly #past: PastBatches;
-  /** Bound: one row per epoch and split of the network's past; replaced as a whole. */
-  #stages: readonly Stage[] = [];
+  /** Bound: one per epoch and split in the network's history; replaced as a whole. */
+  #spans: readonly Stage[] = [];
   #tip: Certificate | undefined;
   /** The newest certificate. The batches that it certifies may not be stored yet. */
   #newest: Certificate | undefined;
   /** Bytes logged since the last certificate was stored. */
-  #sinceCertificate = 0;
-  #lastKept: number | undefined;
+  #bytesSinceCertificate = 0;
+  #lastStoredIndex: number | undefined;
 
   constructor(state: StateStore, log: RecordLog, past: PastBatches) {
     this.#state = state;
@@ -59,48 +61,49 @@ export class BatchArchive {
   }
 
   /** Sets the epochs and groups that the batches belong to, oldest first. */
-  use(stages: readonly Stage[]): void {
-    this.#stages = stages;
+  use(spans: readonly Stage[]): void {
+    this.#spans = spans;
     const stored = this.#state.get(logKeys.newest);
     const newest = stored && read(stored, certificateShape, "certificate");
     this.#newest = newest?.ok ? newest.value : undefined;
     this.#tip = undefined;
   }
 
-  #stageOf(index: number): Stage {
-    const stage = this.#stages.find(({ last }) => index <= last);
-    return defined(stage, "the archive is used once the host knows its network");
+  #spanAt(index: number): Stage {
+    const span = this.#spans.find(({ last }) => index <= last);
+    return defined(span, "the archive is used once the host knows its network");
   }
 
-  /** Returns the protocol that reads the batch at an index. */
+  /** Returns the protocol that decodes the batch at an index. */
   protocolAt(index: number): Protocol {
-    return this.#stageOf(index).protocol;
+    return this.#spanAt(index).protocol;
   }
 
   /** Counts bytes that were appended to the log. */
   logged(bytes: number): void {
-    this.#sinceCertificate += bytes;
+    this.#bytesSinceCertificate += bytes;
   }
 
-  /** Takes a certificate, and stores it if one is due. The batches that it certifies may arrive later. */
+  /** Accepts a certificate, and stores it if one is due. The batches that it certifies may arrive later. */
   keepCertificate(certificate: Certificate): void {
     const { index } = certificate;
     assert(index > 0, "a certificate is of a batch");
     if (index > (this.#newest?.index ?? 0)) {
       this.#newest = certificate;
-      // After a restart the next certificate may take long, and followers want the batches that are stored already.
+      // After a restart the next certificate may take a long time, and followers need the batches that are already
+      // stored.
       this.#state.write([[logKeys.newest, () => encode([index, certificate.bytes])]]);
     }
-    this.#lastKept ??= this.#newestKept();
-    const batches = index - this.#lastKept;
-    if (batches < certificateEvery.batches && this.#sinceCertificate < certificateEvery.bytes)
+    this.#lastStoredIndex ??= this.#newestStoredIndex();
+    const batches = index - this.#lastStoredIndex;
+    if (batches < certificateEvery.batches && this.#bytesSinceCertificate < certificateEvery.bytes)
       return;
-    this.#sinceCertificate = 0;
-    this.#lastKept = index;
+    this.#bytesSinceCertificate = 0;
+    this.#lastStoredIndex = index;
     this.#state.write([[logKeys.certificate(index), certificate.bytes]]);
   }
 
-  #newestKept(): number {
+  #newestStoredIndex(): number {
     const range = {
       start: logKeys.certificate(0),
       end: logKeys.certificate(2 ** 47),
@@ -123,31 +126,31 @@ export class BatchArchive {
 
   /**
    * Returns batches after `after`, and the certificate of the last one. The first batches come with their parts, as
-   * many as fit an answer; the others only link them to the certificate. Empty if nothing after `after` is certified
-   * here.
+   * many as fit in a response; the others only link them to the certificate. Empty if this host has nothing certified
+   * after `after`.
    */
   async range(after: number): Promise<BatchRange> {
-    const { last, protocol } = this.#stageOf(after + 1);
+    const { last, protocol } = this.#spanAt(after + 1);
     const end = Number.isFinite(last) ? { index: last, bytes: undefined } : undefined;
     const certificates = this.#certificatesFor(after);
     for (const certificate of certificates.length === 0 && end ? [end] : certificates) {
       // The last batch of an epoch or group is certified by the document that founds the next one.
       const { index, bytes } =
         end !== undefined && end.index <= certificate.index ? end : certificate;
-      const batches = await this.#between(after, index);
+      const batches = await this.#readChain(after, index);
       const range = batches && protocol.rangeOf(batches, bytes);
       if (range?.ok) return range.value;
     }
-    const none = protocol.rangeOf([], undefined);
-    assert(none.ok, "an empty range reads nothing");
-    return none.value;
+    const empty = protocol.rangeOf([], undefined);
+    assert(empty.ok, "an empty range reads nothing");
+    return empty.value;
   }
 
   /**
-   * Reads the batches after `after` up to `last`; `undefined` if one is missing, or the chain is too long for an
-   * answer.
+   * Reads the batches after `after` up to `last`; `undefined` if one is missing, or the chain is too long for a
+   * response.
    */
-  async #between(after: number, last: number): Promise<LoggedBatch[] | undefined> {
+  async #readChain(after: number, last: number): Promise<LoggedBatch[] | undefined> {
     const reader = this.#reader();
     const batches: LoggedBatch[] = [];
     let [bytes, chainBytes] = [0, 0];
@@ -160,7 +163,7 @@ export class BatchArchive {
       chainBytes += record.length;
       if (chainBytes > chainBytesMax) return undefined;
       const isFull = batches.length > 0 && bytes > limits.syncBytesMax;
-      const parts = isFull ? undefined : await partsOf(log, entry);
+      const parts = isFull ? undefined : await readParts(log, entry);
       for (const part of parts ?? []) bytes += part.bytes.length;
       batches.push({ record, parts: parts?.map((part) => part.bytes) });
     }
@@ -168,29 +171,32 @@ export class BatchArchive {
   }
 
   /**
-   * Certificates to try in this order: the farthest within {@link farMax}, the next one in case the chain to the first
-   * is too long, and the newest.
+   * Returns certificates to try in this order: the farthest within {@link batchesPerResponseMax}, the next one in case
+   * the chain to the farthest is too long, and the newest.
    */
   #certificatesFor(after: number): Certificate[] {
     const { tip } = this;
-    const isNear = tip !== undefined && tip.index > after && tip.index <= after + farMax;
-    const farthest = isNear ? tip : this.#kept({ after, until: after + farMax, reverse: true });
-    const next = this.#kept({ after, until: 2 ** 47 - 1, reverse: false });
+    const isNear =
+      tip !== undefined && tip.index > after && tip.index <= after + batchesPerResponseMax;
+    const farthest = isNear
+      ? tip
+      : this.#findCertificate({ after, until: after + batchesPerResponseMax, reverse: true });
+    const next = this.#findCertificate({ after, until: 2 ** 47 - 1, reverse: false });
     const last = tip !== undefined && tip.index > after ? tip : undefined;
     return [farthest, next, last].filter((certificate) => certificate !== undefined);
   }
 
-  #kept(of: {
+  #findCertificate(query: {
     readonly after: number;
     readonly until: number;
     readonly reverse: boolean;
   }): Certificate | undefined {
-    const { after, until, reverse } = of;
-    const between = {
+    const { after, until, reverse } = query;
+    const range = {
       start: logKeys.certificate(after + 1),
       end: logKeys.certificate(until + 1),
     };
-    for (const [key, bytes] of this.#state.range({ ...between, reverse, limit: 1 })) {
+    for (const [key, bytes] of this.#state.range({ ...range, reverse, limit: 1 })) {
       const certificate = { index: indexOf(key), bytes };
       if (this.#has(certificate)) return certificate;
     }
@@ -213,15 +219,17 @@ export class BatchArchive {
     return undefined;
   }
 
-  /** Whether the batch after `after` was accepted but is not stored: it was dropped, or never arrived. */
+  /**
+   * Whether the batch after `after` was accepted by the network but is not stored: it was dropped, or never arrived.
+   */
   lacks(after: number): boolean {
     return after < (this.tip?.index ?? 0) && !this.has(after + 1);
   }
 
   /** Returns a function that finds the log of a batch. Its readers read many records with few disk accesses. */
-  #reader(): (entry: BatchEntry) => Promise<Reader> {
+  #reader(): (entry: BatchEntry) => Promise<LogReader> {
     const log = this.#log.reader();
-    let past: Reader | undefined;
+    let past: LogReader | undefined;
     return async ({ isPast }) => {
       if (isPast !== true) return log;
       past ??= (await this.#past.log).reader();
@@ -229,16 +237,16 @@ export class BatchArchive {
     };
   }
 
-  /** Reads the batches after `after` up to `until`, as far as they are stored without a gap and fit an answer. */
+  /** Reads the batches after `after` up to `until`, as far as they are stored without a gap and fit in a response. */
   async batches(after: number, until: number): Promise<AcceptedBatch[]> {
     const reader = this.#reader();
     const batches: AcceptedBatch[] = [];
     let bytes = 0;
     for (let index = after + 1; index <= until && bytes <= limits.syncBytesMax; index++) {
-      const found = await this.#batch(index, reader);
-      if (found === undefined) break;
-      bytes += found.bytes;
-      batches.push(found.batch);
+      const loaded = await this.#batch(index, reader);
+      if (loaded === undefined) break;
+      bytes += loaded.bytes;
+      batches.push(loaded.batch);
     }
     return batches;
   }
@@ -253,19 +261,19 @@ export class BatchArchive {
 
   async #batch(
     index: number,
-    reader: (entry: BatchEntry) => Promise<Reader>,
+    reader: (entry: BatchEntry) => Promise<LogReader>,
   ): Promise<{ readonly batch: AcceptedBatch; readonly bytes: number } | undefined> {
     const entry = this.#entry(index);
     if (entry === undefined) return undefined;
     const protocol = this.protocolAt(index);
     const log = await reader(entry);
-    const logged = [await log.read(entry.record), ...(await partsOf(log, entry))];
+    const logged = [await log.read(entry.record), ...(await readParts(log, entry))];
     const records: LogRecord[] = [];
     let bytes = 0;
-    for (const one of logged) {
-      const record = protocol.readRecord(one.type, one.bytes);
+    for (const stored of logged) {
+      const record = protocol.readRecord(stored.type, stored.bytes);
       if (!record.ok) return undefined;
-      bytes += one.bytes.length;
+      bytes += stored.bytes.length;
       records.push(record.value);
     }
     const [last, ...parts] = records;
@@ -278,8 +286,8 @@ export function indexOf(key: string): number {
   return Number.parseInt(key.slice(key.indexOf("/") + 1), 16);
 }
 
-async function partsOf(log: Reader, entry: BatchEntry): Promise<readonly Logged[]> {
-  const parts: Logged[] = [];
+async function readParts(log: LogReader, entry: BatchEntry): Promise<readonly StoredRecord[]> {
+  const parts: StoredRecord[] = [];
   for (const position of entry.parts) parts.push(await log.read(position));
   return parts;
 }

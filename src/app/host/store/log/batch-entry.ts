@@ -11,7 +11,7 @@ import {
 import type { Position, StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
 
-/** Log positions of the record that completes a batch, and of the batch's parts. */
+/** Positions in the write-ahead log of the record that completes a batch, and of the batch's parts. */
 export interface BatchEntry {
   readonly record: Position;
   readonly parts: readonly Position[];
@@ -38,7 +38,7 @@ const batchEntryShape: Shape<BatchEntry> = (value, what) => {
 
 const positionValue = ({ segment, offset }: Position): Value => [segment, offset];
 
-/** Returns the key and value under which the state store has the entry of a batch. */
+/** Returns the key and value under which the state store holds the entry of a batch. */
 export function batchEntry(
   index: number,
   { record, parts, isPast = false }: BatchEntry,

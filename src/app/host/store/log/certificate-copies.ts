@@ -24,12 +24,12 @@ import { positionOf } from "./positions.ts";
 /** Name of the directory. */
 export const copiesName = "certificates";
 
-/** Copies are at least this many batches apart. One answer to a follower covers many more. */
-const apart = 50;
-/** Opening reads the last two segments. */
+/** Copies are at least this many batches apart. One response to a follower covers many more. */
+const batchesBetweenCopies = 50;
+/** Segments are small, because opening the log reads the last two. */
 const segmentBytes = 4 << 20;
-/** Copies written between two waits for the disk. */
-const copiesAtOnce = 4096;
+/** Copies written between two syncs. */
+const copiesPerSync = 4096;
 /** A record has the digest with which the chain of its epoch begins, the index, and the certificate. */
 const layout = { type: 1, indexAt: 32, bytesAt: 38 } as const;
 
@@ -42,8 +42,8 @@ interface Copy {
 }
 
 /**
- * Copies commit certificates out of the state store. The main log cannot restore them, and without them nobody can
- * follow or verify more than `syncCommitsMax` batches of a host that rebuilt its state.
+ * Copies commit certificates out of the state store. The write-ahead log cannot restore them. Without them, a host that
+ * rebuilt its state could not prove more than `syncCommitsMax` of its batches to a follower or verifier.
  */
 export class CertificateCopies {
   readonly #state: StateStore;
@@ -57,12 +57,14 @@ export class CertificateCopies {
     this.#directory = join(dataDirectory, copiesName);
   }
 
-  /** Copies the certificates that are newer than all copies. One call at a time. After a rejection, call it again. */
+  /**
+   * Copies the certificates that are newer than all copies. Calls must not overlap. After a rejection, call it again.
+   */
   async update(network: Network): Promise<void> {
-    const [oldest] = this.#stored(0);
+    const [oldest] = this.#storedCertificates(0);
     if (oldest === undefined) return;
     try {
-      this.#open ??= await this.#opened(network, indexOf(oldest[0]));
+      this.#open ??= await this.#openAndPrune(network, indexOf(oldest[0]));
       while (this.#appendNext(this.#open, network)) await this.#open.log.sync();
     } catch (error) {
       await this.close();
@@ -78,35 +80,38 @@ export class CertificateCopies {
       await this.#files.unlink(join(this.#directory, name));
   }
 
-  #stored(from: number): Iterable<readonly [string, Uint8Array]> {
+  #storedCertificates(from: number): Iterable<readonly [string, Uint8Array]> {
     const [start, end] = [logKeys.certificate(from), logKeys.certificate(2 ** 47)];
-    return this.#state.range({ start, end, limit: copiesAtOnce });
+    return this.#state.range({ start, end, limit: copiesPerSync });
   }
 
   /** Returns whether there was anything to append. */
-  #appendNext(to: { readonly log: RecordLog; newest: number }, network: Network): boolean {
-    const before = to.newest;
-    let stages: ReturnType<typeof stagesOf> | undefined;
-    for (const [key, bytes] of this.#stored(before + apart)) {
+  #appendNext(target: { readonly log: RecordLog; newest: number }, network: Network): boolean {
+    const before = target.newest;
+    let spans: ReturnType<typeof stagesOf> | undefined;
+    for (const [key, bytes] of this.#storedCertificates(before + batchesBetweenCopies)) {
       const index = indexOf(key);
-      if (index < to.newest + apart) continue;
-      stages ??= stagesOf(network);
-      const chain = protocolAt(stages, index).genesisDigest;
-      to.log.append(layout.type, concatBytes([fromHex(chain), bigEndian(index, 6), bytes]));
-      to.newest = index;
+      if (index < target.newest + batchesBetweenCopies) continue;
+      spans ??= stagesOf(network);
+      const chain = protocolAt(spans, index).genesisDigest;
+      target.log.append(layout.type, concatBytes([fromHex(chain), bigEndian(index, 6), bytes]));
+      target.newest = index;
     }
-    return to.newest > before;
+    return target.newest > before;
   }
 
-  /** Opens the log, and frees the segments with copies of history that was dropped: those before `oldest`. */
-  async #opened(network: Network, oldest: number): Promise<{ log: RecordLog; newest: number }> {
+  /** Opens the log, and frees the segments that hold only copies of dropped history: those before `oldest`. */
+  async #openAndPrune(
+    network: Network,
+    oldest: number,
+  ): Promise<{ log: RecordLog; newest: number }> {
     const log = await this.#openLog();
     try {
       let [newest, needed] = [0, positionOf(undefined)];
       const lastTwo = { segment: Math.max(0, log.end.segment - 1), offset: 0 };
-      for await (const { index, last } of copiesIn(log, network, lastTwo))
+      for await (const { index, last } of readCopies(log, network, lastTwo))
         newest = Math.min(index, last);
-      for await (const { index, position } of copiesIn(log, network, needed)) {
+      for await (const { index, position } of readCopies(log, network, needed)) {
         needed = position;
         if (index >= oldest) break;
       }
@@ -119,11 +124,11 @@ export class CertificateCopies {
   }
 
   #openLog(): Promise<RecordLog> {
-    const where = { directory: this.#directory, files: this.#files };
-    return openRecordLog({ ...where, segmentBytes, durable: positionOf(undefined) });
+    const options = { directory: this.#directory, files: this.#files };
+    return openRecordLog({ ...options, segmentBytes, durable: positionOf(undefined) });
   }
 
-  /** Writes the copies into the state store, if that was lost. Call it once the state is in the stage of `network`. */
+  /** Writes the copies into the state store, if that was lost. Call it once the state is in the epoch of `network`. */
   async restore(network: Network): Promise<void> {
     if (this.#state.get(logKeys.restoring) === undefined) return;
     await asFarAsReadable(this.#restore(network));
@@ -135,9 +140,9 @@ export class CertificateCopies {
     const log = await this.#openLog();
     try {
       let count = 0;
-      for await (const { index, last, bytes } of copiesIn(log, network, positionOf(undefined))) {
+      for await (const { index, last, bytes } of readCopies(log, network, positionOf(undefined))) {
         if (index <= last) this.#state.write([[logKeys.certificate(index), bytes]]);
-        if (++count % copiesAtOnce === 0) await this.#state.flushed();
+        if (++count % copiesPerSync === 0) await this.#state.flushed();
       }
     } finally {
       await log.close();
@@ -152,12 +157,12 @@ export class CertificateCopies {
 }
 
 /** Yields the copies that belong to the epochs up to `network`. */
-async function* copiesIn(log: RecordLog, network: Network, from: Position): AsyncGenerator<Copy> {
-  const lasts = new Map<string, number>(
+async function* readCopies(log: RecordLog, network: Network, from: Position): AsyncGenerator<Copy> {
+  const lastBatchByChain = new Map<string, number>(
     stagesOf(network).map(({ protocol, last }) => [protocol.genesisDigest, last]),
   );
   for await (const { bytes, position } of log.scan(from)) {
-    const last = lasts.get(toHex(bytes.subarray(0, layout.indexAt)));
+    const last = lastBatchByChain.get(toHex(bytes.subarray(0, layout.indexAt)));
     const index = readBigEndian(bytes.subarray(layout.indexAt, layout.bytesAt));
     if (last !== undefined) yield { position, index, last, bytes: bytes.subarray(layout.bytesAt) };
   }

@@ -10,9 +10,9 @@ export interface Before {
 }
 
 /**
- * Drops the history that led to the beginning of the present epoch: batches, their certificates, and blocks. A quorum
- * has confirmed that it stores the state there, so new hosts begin with that. Log segments that are older as a whole
- * are emptied.
+ * Drops the history before the current epoch: batches, their certificates, and blocks. A quorum has confirmed that it
+ * stores the snapshot at the epoch's start, so new hosts begin with that. Segments of the write-ahead log that end
+ * before the epoch are emptied.
  */
 export async function dropHistory(
   { state, log }: { readonly state: StateStore; readonly log: RecordLog },
@@ -20,13 +20,13 @@ export async function dropHistory(
 ): Promise<void> {
   await removeKeys(state, { start: logKeys.batch(0), end: logKeys.batch(commit + 1) });
   await removeKeys(state, { start: logKeys.certificate(0), end: logKeys.certificate(commit + 1) });
-  const places = { start: `${logSpaces.place}/`, end: `${logSpaces.place}0` };
-  await removeKeys(state, places, (key) => epochOfPlace(key) < epoch);
+  const roundKeys = { start: `${logSpaces.place}/`, end: `${logSpaces.place}0` };
+  await removeKeys(state, roundKeys, (key) => epochInRoundKey(key) < epoch);
   await log.forget(positionOf(state.get(logKeys.began)));
 }
 
-/** Returns the epoch in the key of a place. Keys of the first epoch do not contain one. */
-function epochOfPlace(key: string): number {
-  const [, epoch, place] = key.split("/");
-  return place === undefined ? 0 : Number.parseInt(epoch ?? "0", 16);
+/** Returns the epoch in the key of a round. Keys of the first epoch do not contain one. */
+function epochInRoundKey(key: string): number {
+  const [, epoch, round] = key.split("/");
+  return round === undefined ? 0 : Number.parseInt(epoch ?? "0", 16);
 }

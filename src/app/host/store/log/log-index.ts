@@ -5,45 +5,48 @@ import { batchEntry } from "./batch-entry.ts";
 import { isBefore } from "./positions.ts";
 import { oldPosition, placeEntry } from "./record-index.ts";
 
-/** Places below the horizon that stay in memory, since peers that are a batch behind request their records. */
-const servedPlaces = limits.gcRounds;
+/** Rounds below the horizon that stay in memory, since peers that are one batch behind request their records. */
+const servedRounds = limits.gcRounds;
 
-interface Named {
+interface NamedPosition {
   readonly name: RecordName;
   readonly position: Position;
 }
 
-/** Finds records in the log by name, and knows from which position a restart must read. */
+/**
+ * Finds records in the write-ahead log by name, and tracks the position from which a restart must read. A "round" here
+ * is a record's position in the consensus algorithm's sequence: a DAG round, or a PBFT sequence number.
+ */
 export class LogIndex {
-  #of: { readonly state: StateStore; readonly epoch: number };
+  #scope: { readonly state: StateStore; readonly epoch: number };
   /**
-   * Place → its records with their positions, down to {@link servedPlaces} below the horizon. Older ones are on disk.
-   * Bound: records above the horizon − `servedPlaces`; each batch moves older ones to disk.
+   * Maps each round to its records and their positions. Bound: the rounds down to {@link servedRounds} below the
+   * horizon; each batch moves older ones to the state store.
    */
-  readonly #places = new Map<number, Map<string, Named>>();
+  readonly #rounds = new Map<number, Map<string, NamedPosition>>();
   /**
    * Batches that the state has not executed, each with the first log position that it needs. A batch is left out if a
-   * later one needs as early a position, so the first entry has the earliest of all. Bound: batches that execution has
-   * not reached, as far as none after them needs an earlier log position; execution removes them.
+   * later one needs an equally early position, so the first entry has the earliest of all. Bound: at most the
+   * unexecuted batches; execution removes them.
    */
   #unexecuted: { readonly index: number; readonly from: Position }[] = [];
-  /** Bound: the batches of one turn; written to the store at its end. */
+  /** Bound: the batches of one loop iteration, which writes them to the state store when it ends. */
   #entries: [string, Uint8Array][] = [];
 
   constructor(state: StateStore) {
-    this.#of = { state, epoch: 0 };
+    this.#scope = { state, epoch: 0 };
   }
 
   /** Sets the epoch that the records belong to. */
   inEpoch(epoch: number): void {
-    this.#of = { ...this.#of, epoch };
+    this.#scope = { ...this.#scope, epoch };
   }
 
-  /** Indexes a record. Throws STORAGE_LOG_CORRUPT if it completes a batch and the log lacks a part of that. */
+  /** Indexes a record. Throws STORAGE_LOG_CORRUPT if it completes a batch of which the log lacks a part. */
   add({ name, batch }: LogRecord, position: Position): void {
     if (name !== undefined) {
-      const place = this.#places.get(name.place) ?? new Map<string, Named>();
-      this.#places.set(name.place, place.set(recordKey(name), { name, position }));
+      const records = this.#rounds.get(name.place) ?? new Map<string, NamedPosition>();
+      this.#rounds.set(name.place, records.set(recordKey(name), { name, position }));
     }
     if (batch !== undefined) this.#addBatch(batch, position);
   }
@@ -52,7 +55,7 @@ export class LogIndex {
     assert(index > (this.#unexecuted.at(-1)?.index ?? 0), "batches are logged in their order");
     let from = record;
     const positions = parts.map((name) => {
-      const position = this.#known(name);
+      const position = this.#positionInMemory(name);
       if (position === undefined)
         throw new StorageError("STORAGE_LOG_CORRUPT", `the log lacks record ${recordKey(name)}`);
       if (isBefore(position, from)) from = position;
@@ -65,32 +68,32 @@ export class LogIndex {
     this.#entries.push(batchEntry(index, { record, parts: positions }));
   }
 
-  #known(name: RecordName): Position | undefined {
-    return this.#places.get(name.place)?.get(recordKey(name))?.position;
+  #positionInMemory(name: RecordName): Position | undefined {
+    return this.#rounds.get(name.place)?.get(recordKey(name))?.position;
   }
 
   /** Returns the log position of a record, however old it is. */
   positionOf(name: RecordName): Position | undefined {
-    return this.#known(name) ?? oldPosition(this.#of, name);
+    return this.#positionInMemory(name) ?? oldPosition(this.#scope, name);
   }
 
   /**
-   * Returns the index entries to write to the store, and drops what memory needs no longer: batches up to `executed`,
-   * and places well below `horizon`. `isServing`: peers request records by name from this host.
+   * Returns the index entries to write to the store, and drops from memory the batches up to `executed` and the rounds
+   * well below `horizon`. `isServing`: peers request records by name from this host.
    */
-  take(of: {
+  take(options: {
     readonly executed: number;
     readonly horizon: number;
     readonly isServing: boolean;
   }): readonly [string, Uint8Array][] {
-    const left = this.#unexecuted.findIndex(({ index }) => index > of.executed);
-    this.#unexecuted.splice(0, left < 0 ? this.#unexecuted.length : left);
+    const firstUnexecuted = this.#unexecuted.findIndex(({ index }) => index > options.executed);
+    this.#unexecuted.splice(0, firstUnexecuted < 0 ? this.#unexecuted.length : firstUnexecuted);
     const entries = this.#entries;
     this.#entries = [];
-    for (const [place, records] of this.#places) {
-      if (place > of.horizon - servedPlaces) continue;
-      if (of.isServing) entries.push(placeEntry(this.#of, place, records.values()));
-      this.#places.delete(place);
+    for (const [round, records] of this.#rounds) {
+      if (round > options.horizon - servedRounds) continue;
+      if (options.isServing) entries.push(placeEntry(this.#scope, round, records.values()));
+      this.#rounds.delete(round);
     }
     return entries;
   }
@@ -104,8 +107,8 @@ export class LogIndex {
 
   /** Both maps are in log order, so the first record is the oldest. */
   #oldest(): Position | undefined {
-    for (const place of this.#places.values())
-      for (const { position } of place.values()) return position;
+    for (const records of this.#rounds.values())
+      for (const { position } of records.values()) return position;
     return undefined;
   }
 }

@@ -12,9 +12,9 @@ import { batchEntry } from "./batch-entry.ts";
 import { positionBytes, positionOf } from "./positions.ts";
 
 /**
- * Stores the batches before the snapshot with which this host began. They are fetched afterwards and never executed
- * here, but they contain messages of the broadcast, and followers that start from the beginning request them. They have
- * a log of their own, because a restart reads the main log in the order in which it was written.
+ * Stores the batches before the snapshot from which this host started. They are backfilled afterwards and never
+ * executed locally, but they contain broadcast messages, and followers that start from the genesis request them. They
+ * have a record log of their own, because a restart replays the write-ahead log in the order in which it was written.
  */
 export class PastBatches {
   readonly #state: StateStore;
@@ -22,7 +22,7 @@ export class PastBatches {
   readonly #directory: string;
   #log: Promise<RecordLog> | undefined;
   #isClosed = false;
-  /** Whether batches are missing that no source can give at present. */
+  /** Whether the backfill is paused because no source currently has the missing batches. */
   isResting = false;
 
   constructor(state: StateStore, files: FileSystem, dataDirectory: string) {
@@ -33,14 +33,14 @@ export class PastBatches {
 
   /** The log, opened on first use: most hosts have none. */
   get log(): Promise<RecordLog> {
-    // A request may come while the host changes to the next epoch, and nobody would close the log again.
+    // A request may arrive during the change to the next epoch, and nothing would close a reopened log.
     if (this.#isClosed) return Promise.reject(new CodedError("STOPPED", "the epoch is over here"));
     this.#log ??= openRecordLog({
       directory: this.#directory,
       durable: positionOf(this.#state.get(logKeys.pastEnd)),
       files: this.#files,
     }).catch((error: unknown) => {
-      // The next call tries again: perhaps only a file handle was missing.
+      // The next call tries again, since the process may only have run out of file handles.
       this.#log = undefined;
       throw error;
     });

@@ -13,23 +13,23 @@ import type { RecordName } from "../../../../core/consensus/index.ts";
 import type { Position, StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
 
-/** Bytes of a digest that tell the records of a place apart. The receiver of a record checks the whole digest. */
+/** Bytes of a digest that distinguish the records of a round. The receiver of a record checks the whole digest. */
 const prefixBytes = 8;
-/** Records indexed for one place: one of each writer, and room for the twins of cheaters. */
+/** Most records indexed for one round: one per writer, plus capacity for the equivocations of Byzantine writers. */
 const recordsMax = 4 * limits.committeeWritersMax;
 
-/** The store that has the index, and the epoch of the records. */
-interface IndexOf {
+/** The store that holds the index, and the epoch of the records. */
+interface IndexScope {
   readonly state: StateStore;
   readonly epoch: number;
 }
 
-interface Indexed {
+interface IndexedRecord {
   readonly prefix: string;
   readonly position: Position;
 }
 
-const indexedShape: Shape<Indexed> = (value, what) => {
+const indexedShape: Shape<IndexedRecord> = (value, what) => {
   const [prefix, segment, offset] = fields(3)(value, what);
   return {
     prefix: toHex(exactBytes(prefixBytes)(prefix, `${what}.prefix`)),
@@ -43,23 +43,25 @@ const indexedShape: Shape<Indexed> = (value, what) => {
 const prefixOf = ({ digest }: Pick<RecordName, "digest">): string =>
   digest.slice(0, 2 * prefixBytes);
 
-function indexedAt({ state, epoch }: IndexOf, place: number): readonly Indexed[] {
-  const stored = state.get(logKeys.place(place, epoch));
-  const places =
+function readRoundIndex({ state, epoch }: IndexScope, round: number): readonly IndexedRecord[] {
+  const stored = state.get(logKeys.place(round, epoch));
+  const decoded =
     stored === undefined ? undefined : read(stored, list(indexedShape, recordsMax), "place");
-  return places?.ok ? places.value : [];
+  return decoded?.ok ? decoded.value : [];
 }
 
 /**
- * Returns the index entry of a place that leaves memory, with the log positions of its records. After a restart, memory
- * may have only some records of a place whose entry was written before, so positions already stored are kept.
+ * Returns the index entry of a round that leaves memory, with the log positions of its records. After a restart, memory
+ * may have only some records of a round whose entry was written before, so positions already stored are kept.
  */
 export function placeEntry(
-  of: IndexOf,
-  place: number,
+  scope: IndexScope,
+  round: number,
   records: Iterable<{ readonly name: RecordName; readonly position: Position }>,
 ): [string, Uint8Array] {
-  const positions = new Map(indexedAt(of, place).map(({ prefix, position }) => [prefix, position]));
+  const positions = new Map(
+    readRoundIndex(scope, round).map(({ prefix, position }) => [prefix, position]),
+  );
   for (const { name, position } of records)
     if (positions.size < recordsMax) positions.set(prefixOf(name), position);
   const rows: Value[] = [...positions].map(([prefix, { segment, offset }]) => [
@@ -67,15 +69,15 @@ export function placeEntry(
     segment,
     offset,
   ]);
-  return [logKeys.place(place, of.epoch), encode(rows)];
+  return [logKeys.place(round, scope.epoch), encode(rows)];
 }
 
 /**
  * Returns the log position of a record that left memory, however old. A host must be able to get any record that it
- * needs from an honest host that has it: a cheater's block may reference one from long ago that it showed to nobody
- * else.
+ * needs from an honest host that has it: a Byzantine writer's block may reference a very old block that it sent to no
+ * other host.
  */
-export function oldPosition(of: IndexOf, name: RecordName): Position | undefined {
+export function oldPosition(scope: IndexScope, name: RecordName): Position | undefined {
   const prefix = prefixOf(name);
-  return indexedAt(of, name.place).find((one) => one.prefix === prefix)?.position;
+  return readRoundIndex(scope, name.place).find((record) => record.prefix === prefix)?.position;
 }

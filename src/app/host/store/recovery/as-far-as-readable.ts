@@ -1,6 +1,9 @@
 import { StorageError } from "../../../../io/ports/index.ts";
 
-/** Lets work on old records end at a damaged one. Other hosts have the history, and the present epoch does not need it. */
+/**
+ * Awaits work on old records, and lets it end early at a damaged one. Other hosts have that history, and the current
+ * epoch does not need it.
+ */
 export async function asFarAsReadable(work: Promise<void>): Promise<void> {
   try {
     await work;

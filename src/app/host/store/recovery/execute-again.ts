@@ -28,37 +28,37 @@ import { logKeys, logSpaces } from "../keys.ts";
 import { stateIn } from "../stored-state.ts";
 
 /** Batches read at a time. */
-const batchesAtOnce = 100;
+const batchesPerRead = 100;
 
 /** The checkpoint at which an epoch ends. */
-type Place = NetworkParent["at"];
+type EpochEnd = NetworkParent["at"];
 
-/** Where this host can start to execute its own batches again, up to that checkpoint. */
-interface Way {
-  /** Consecutive epochs. The last one ends at that checkpoint. */
+/** The starting point from which this host can replay its own batches up to the end of an epoch. */
+interface ReplayPlan {
+  /** Consecutive epochs. The last one ends at the target checkpoint. */
   readonly epochs: readonly Network[];
   /** The snapshot with which the first of them began; `undefined` for the initial state of the genesis. */
   readonly named: NamedSnapshot | undefined;
 }
 
 /**
- * Returns the shortest way for which this host has all data. A host that died when an epoch had just begun has no
- * snapshot of that beginning, but still the one of the epoch before.
+ * Returns the shortest replay for which this host has all data. A host that crashed just after an epoch began has no
+ * snapshot for that epoch, but still has the one for the previous epoch.
  */
 export function wayTo(
   store: HostStore,
-  of: {
+  target: {
     readonly lineage: readonly Network[];
-    readonly at: Place;
-    readonly kept: readonly (NamedSnapshot | undefined)[];
+    readonly at: EpochEnd;
+    readonly snapshots: readonly (NamedSnapshot | undefined)[];
   },
-): Way | undefined {
-  const { lineage, at, kept } = of;
+): ReplayPlan | undefined {
+  const { lineage, at, snapshots } = target;
   for (let i = lineage.length - 1; i >= 0; i--) {
     const { epoch, group, parent } = lineage[i] as Network;
-    // No way leads across a split: this host may have been in the other group, or in none.
+    // A replay cannot cross a split: this host may have been in the other group, or in neither.
     if (parent !== undefined && parent.network.group !== group) return undefined;
-    const named = kept.find((one) => one?.epoch === epoch);
+    const named = snapshots.find((snapshot) => snapshot?.epoch === epoch);
     if (parent !== undefined && named === undefined) continue;
     const after = parent?.at.commit.index ?? 0;
     return hasBatches(store, after, at) ? { epochs: lineage.slice(i), named } : undefined;
@@ -66,18 +66,23 @@ export function wayTo(
   return undefined;
 }
 
-function hasBatches({ batches }: HostStore, after: number, { commit }: Place): boolean {
+function hasBatches({ batches }: HostStore, after: number, { commit }: EpochEnd): boolean {
   for (let index = after + 1; index <= commit.index; index++) if (!batches.has(index)) return false;
   return true;
 }
 
 /**
- * Executes the epochs of a way again, and returns the state at its end. After a crash it starts over, until only the last
- * epoch is left.
+ * Executes the epochs of a replay plan again, and returns the final state. After a crash it starts over, unless only
+ * the last epoch is left.
  */
 export async function executeAgain(
   store: HostStore,
-  { epochs, named, at, verifier }: Way & { readonly at: Place; readonly verifier: Verifier },
+  {
+    epochs,
+    named,
+    at,
+    verifier,
+  }: ReplayPlan & { readonly at: EpochEnd; readonly verifier: Verifier },
 ): Promise<MirrorState> {
   const { state } = store;
   state.write([[logKeys.rewinding, new Uint8Array(1)]]);
@@ -87,14 +92,15 @@ export async function executeAgain(
   else ended = (await restore(store, { named, newest: defined(epochs.at(-1), "one") })).ended;
   for (const [i, network] of epochs.entries()) {
     const next = epochs[i + 1]?.parent?.at;
-    state.write(begin(state, network, ended), [
+    state.write(epochStartWrites(state, network, ended), [
       [stateKeys.certifiedState, undefined],
-      // A restart in the middle needs nothing from the log: its newest batches do not follow this state.
+      // A restart during the replay needs nothing from the write-ahead log, whose newest batches do not follow this
+      // state.
       [logKeys.replayFrom, state.get(logKeys.logEnd)],
       ...(next === undefined ? [[logKeys.rewinding, undefined] as const] : []),
     ]);
     await state.flushed();
-    ended = await execute(store, { network, at: next ?? at, verifier });
+    ended = await replayEpoch(store, { network, at: next ?? at, verifier });
   }
   assert(ended !== undefined, "a way has an epoch");
   state.write([[stateKeys.certifiedState, encodeState(ended)]]);
@@ -102,8 +108,8 @@ export async function executeAgain(
   return ended;
 }
 
-/** The writes with which an epoch begins, after the state in which the one before ended. */
-function begin(
+/** Returns the writes that begin an epoch, given the final state of the previous one. */
+function epochStartWrites(
   state: StateStore,
   network: Network,
   ended: MirrorState | undefined,
@@ -112,20 +118,20 @@ function begin(
   if (network.parent?.at.refounded === undefined)
     return [[stateKeys.mirror, encodeState(successorState(ended, network))]];
   state.write([[stateKeys.certifiedState, encodeState(ended)]]);
-  // Its batches are here already, and are executed next.
+  // The epoch's batches are already stored, and are executed next.
   const isBatch = (key: string): boolean =>
     [logSpaces.batch, logSpaces.certificate].some((space) => key.startsWith(`${space}/`));
   return fractionWrites(state, network).filter(([key]) => !isBatch(key));
 }
 
-/** Executes the batches of an epoch up to the checkpoint `at`. Returns the state there. */
-async function execute(
+/** Executes the batches of an epoch up to the checkpoint `at`. Returns the state at that checkpoint. */
+async function replayEpoch(
   store: HostStore,
   {
     network,
     at,
     verifier,
-  }: { readonly network: Network; readonly at: Place; readonly verifier: Verifier },
+  }: { readonly network: Network; readonly at: EpochEnd; readonly verifier: Verifier },
 ): Promise<MirrorState> {
   const { state, blobs } = store;
   const lists = new Map<string, EncodedChanges>();
@@ -141,11 +147,11 @@ async function execute(
   const unsupported = unsupportedProtocol(executor.state);
   if (unsupported !== undefined) throw new CodedError(unsupported.code, unsupported.detail);
   const perform = async (effects: readonly ExecutorEffect[]): Promise<void> => {
-    const writes = effects.flatMap((one) => (one.type === "state" ? [one.writes] : []));
+    const writes = effects.flatMap((effect) => (effect.type === "state" ? [effect.writes] : []));
     // In one batch, so that a restart can continue from here.
     state.write(...writes, [[stateKeys.mirror, encodeState(executor.state)]]);
     executor.written();
-    const needed = effects.find((one) => one.type === "changes-needed");
+    const needed = effects.find((effect) => effect.type === "changes-needed");
     const list = needed?.changes.digest;
     if (list !== undefined) lists.set(list, new EncodedChanges(await blobs.read(list)));
     const isPaused = effects.some(({ type }) => type === "execution-paused");
@@ -154,7 +160,7 @@ async function execute(
   for (;;) {
     const { index } = executor.state.commit;
     if (index >= at.commit.index) break;
-    const until = Math.min(at.commit.index, index + batchesAtOnce);
+    const until = Math.min(at.commit.index, index + batchesPerRead);
     const batches = await store.batches.batches(index, until);
     assert(batches.length > 0, "all batches up to there are here");
     for (const batch of batches) {
@@ -164,7 +170,7 @@ async function execute(
     await state.flushed();
   }
   const { log } = executor.state;
-  const isThere = log.size === at.size && equalBytes(rootOf(log), at.root);
-  assert(isThere, "the same batches lead to the checkpoint that a quorum cosigned");
+  const isAtCheckpoint = log.size === at.size && equalBytes(rootOf(log), at.root);
+  assert(isAtCheckpoint, "the same batches lead to the checkpoint that a quorum cosigned");
   return executor.state;
 }

@@ -10,8 +10,8 @@ import type { PastBatches } from "../log/past-batches.ts";
 import { isBefore, positionOf } from "../log/positions.ts";
 import { asFarAsReadable } from "./as-far-as-readable.ts";
 
-/** Batches indexed between two waits for the disk. */
-const batchesAtOnce = 4096;
+/** Batches indexed between two flushes of the state store. */
+const batchesPerFlush = 4096;
 
 interface Logs {
   readonly state: StateStore;
@@ -20,7 +20,7 @@ interface Logs {
 }
 
 /**
- * Finds the batches of the stages before `network` in the logs of a host that lost its state, and indexes them. Returns
+ * Finds the batches of the epochs before `network` in the logs of a host that lost its state, and indexes them. Returns
  * the last batch before the first missing one; `undefined` if none is missing.
  */
 export async function indexHistory(
@@ -30,23 +30,24 @@ export async function indexHistory(
 ): Promise<number | undefined> {
   const lineage = lineageOf(network);
   for (const [i, { from: until }] of entered.entries()) {
-    const before = entered[i - 1];
-    const at = before === undefined ? 0 : lineage.findIndex((one) => isAt(before, one));
-    const [stage, next] = [lineage[at], lineage[at + 1]];
-    if (stage === undefined || next === undefined) continue;
-    const from = before?.from ?? positionOf(undefined);
-    await asFarAsReadable(indexStage(logs, { stage, last: lastBefore(next), from, until }));
+    const previous = entered[i - 1];
+    const index =
+      previous === undefined ? 0 : lineage.findIndex((candidate) => isAt(previous, candidate));
+    const [epoch, next] = [lineage[index], lineage[index + 1]];
+    if (epoch === undefined || next === undefined) continue;
+    const from = previous?.from ?? positionOf(undefined);
+    await asFarAsReadable(indexEpoch(logs, { epoch, last: lastBatchBefore(next), from, until }));
   }
-  const last = lastBefore(network);
+  const last = lastBatchBefore(network);
   if (firstGap(logs.state, 0, last) === undefined) return undefined;
   await asFarAsReadable(indexPast(logs, network));
   return firstGap(logs.state, 0, last);
 }
 
-const lastBefore = ({ parent }: Network): number => parent?.at.commit.index ?? 0;
+const lastBatchBefore = ({ parent }: Network): number => parent?.at.commit.index ?? 0;
 
-async function paced(state: StateStore, index: number): Promise<void> {
-  if (index % batchesAtOnce === 0) await state.flushed();
+async function flushPeriodically(state: StateStore, index: number): Promise<void> {
+  if (index % batchesPerFlush === 0) await state.flushed();
 }
 
 function firstGap(state: StateStore, after: number, last: number): number | undefined {
@@ -55,53 +56,59 @@ function firstGap(state: StateStore, after: number, last: number): number | unde
   return undefined;
 }
 
-/** Yields the records between two positions. Those that the protocol cannot read are of another stage. */
-async function* recordsIn(
+/**
+ * Yields the records between two positions. It skips those that the protocol cannot decode, which belong to another
+ * epoch.
+ */
+async function* scanRecords(
   log: Logs["log"],
-  of: { readonly from: Position; readonly until: Position; readonly protocol: () => Protocol },
+  range: { readonly from: Position; readonly until: Position; readonly protocol: () => Protocol },
 ): AsyncGenerator<{ readonly record: LogRecord; readonly position: Position }> {
-  for await (const { type, bytes, position } of log.scan(of.from)) {
-    if (!isBefore(position, of.until)) return;
-    const record = of.protocol().readRecord(type, bytes);
+  for await (const { type, bytes, position } of log.scan(range.from)) {
+    if (!isBefore(position, range.until)) return;
+    const record = range.protocol().readRecord(type, bytes);
     if (record.ok) yield { record: record.value, position };
   }
 }
 
-/** Indexes the batches of one stage up to `last`. What its committee ordered beyond that is void. */
-async function indexStage(
+/** Indexes the batches of one epoch up to `last`. Batches that its committee ordered after that are void. */
+async function indexEpoch(
   { state, log }: Logs,
-  of: {
-    readonly stage: Network;
+  range: {
+    readonly epoch: Network;
     readonly last: number;
     readonly from: Position;
     readonly until: Position;
   },
 ): Promise<void> {
   const index = new LogIndex(state);
-  let executed = lastBefore(of.stage);
-  const logged = recordsIn(log, { ...of, protocol: () => of.stage.consensus });
+  let executed = lastBatchBefore(range.epoch);
+  const logged = scanRecords(log, { ...range, protocol: () => range.epoch.consensus });
   for await (const { record, position } of logged) {
-    if (executed === of.last) return;
-    const { batch, ...part } = record;
+    if (executed === range.last) return;
+    const { batch, ...withoutBatch } = record;
     const isNext = batch?.index === executed + 1;
-    index.add(isNext ? record : part, position);
+    index.add(isNext ? record : withoutBatch, position);
     if (!isNext) continue;
     executed++;
     // No later batch has a part far below the parts of this one.
     const horizon = batch.parts[0]?.place ?? 0;
     state.write(index.take({ executed, horizon, isServing: false }));
-    await paced(state, executed);
+    await flushPeriodically(state, executed);
   }
 }
 
-/** Fills gaps with the batches that this host fetched after it began with a snapshot. Each follows its parts there. */
+/**
+ * Fills gaps with the batches that this host backfilled after it started from a snapshot. In that log, each batch
+ * follows its parts.
+ */
 async function indexPast({ state, past }: Logs, network: Network): Promise<void> {
-  const [stages, last, log] = [stagesOf(network), lastBefore(network), await past.log];
+  const [spans, last, log] = [stagesOf(network), lastBatchBefore(network), await past.log];
   const parts = new Map<string, Position>();
   const missingAfter = (index: number): number => (firstGap(state, index, last) ?? last) + 1;
   let next = missingAfter(0);
-  const protocol = (): Protocol => protocolAt(stages, next);
-  const logged = recordsIn(log, { from: positionOf(undefined), until: log.end, protocol });
+  const protocol = (): Protocol => protocolAt(spans, next);
+  const logged = scanRecords(log, { from: positionOf(undefined), until: log.end, protocol });
   for await (const { record, position } of logged) {
     const { name, batch } = record;
     if (next > last) return;
@@ -112,6 +119,6 @@ async function indexPast({ state, past }: Logs, network: Network): Promise<void>
     if (batch.index !== next || positions.length < batch.parts.length) continue;
     state.write([batchEntry(next, { record: position, parts: positions, isPast: true })]);
     next = missingAfter(next);
-    await paced(state, next);
+    await flushPeriodically(state, next);
   }
 }

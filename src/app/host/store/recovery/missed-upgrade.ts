@@ -16,14 +16,14 @@ import { logKeys } from "../keys.ts";
 import { stateIn } from "../stored-state.ts";
 
 /**
- * Whether a release before 0.3.0 executed an upgrade change here. Those releases ignore it, so the state is not the
- * network's, and must be rebuilt. The store must be recovered in `network`.
+ * Whether a release before 0.3.0 executed an upgrade change on this host. Those releases ignore it, so the state has
+ * diverged from the network's and must be rebuilt. The store must already be recovered in `network`.
  */
 export async function hasMissedUpgrade(store: HostStore, trust: Trust): Promise<boolean> {
   const state = stateIn(store.state);
   if (state?.protocol !== protocolVersions.oldest) return false;
   for await (const batch of suspectBatches(store, state, trust.network))
-    for (const signed of upgradesIn(batch, trust.network)) {
+    for (const signed of findUpgrades(batch, trust.network)) {
       if (store.state.get(stateKeys.update(signed.id)) !== undefined) continue;
       if (hasEffect(signed, { ...state, tsMs: batch.tsMs }, trust)) return true;
     }
@@ -36,10 +36,11 @@ async function* suspectBatches(
   state: MirrorState,
   network: Network,
 ): AsyncGenerator<AcceptedBatch> {
-  const checked = store.state.get(logKeys.upgradesUntil);
+  const checkedUntil = store.state.get(logKeys.upgradesUntil);
   const groupStart = firstEpochOf(network).parent?.at.commit.index ?? 0;
-  const after = Math.max(checked === undefined ? 0 : readBigEndian(checked), groupStart);
-  // An upgrade with any effect adds a leaf to the log, so no checkpoint after a missed one is certified here.
+  const after = Math.max(checkedUntil === undefined ? 0 : readBigEndian(checkedUntil), groupStart);
+  // An effective upgrade adds a leaf to the transparency log, so this host has no certified checkpoint after a missed
+  // one.
   const sinceMs = stateIn(store.state, stateKeys.certifiedState)?.tsMs ?? 0;
   for (let index = state.commit.index; index > after; index--) {
     const batch = await store.batches.batch(index);
@@ -48,17 +49,17 @@ async function* suspectBatches(
   }
 }
 
-function upgradesIn({ payloads }: AcceptedBatch, { group }: Network): readonly SignedChange[] {
+function findUpgrades({ payloads }: AcceptedBatch, { group }: Network): readonly SignedChange[] {
   return payloads
     .flatMap(({ segments }) => segments.filter(({ kind }) => kind === messageKinds.change))
     .flatMap((segment) => [...messagesOf(segment)])
     .flatMap((wire) => {
-      const read = readChange(wire, group);
-      return read.ok && read.value.record.change.kind === "upgrade" ? [read.value] : [];
+      const decoded = readChange(wire, group);
+      return decoded.ok && decoded.value.record.change.kind === "upgrade" ? [decoded.value] : [];
     });
 }
 
-/** Whether a change would alter a state. One that the state contains already does not, nor one that all hosts ignore. */
+/** Whether a change would alter a state. False if the state already contains it, or if all hosts ignore it. */
 function hasEffect(
   signed: SignedChange,
   state: MirrorState,

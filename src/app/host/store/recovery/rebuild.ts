@@ -25,27 +25,32 @@ import { removeKeys } from "../remove-keys.ts";
 import { executeAgain, wayTo } from "./execute-again.ts";
 import { indexHistory } from "./index-history.ts";
 
-/** In a smaller committee, the others are no quorum. */
-const writersToRecover = 3;
+/** In a smaller committee, the other writers do not form a quorum. */
+const writersToRecoverMin = 3;
 
-/** A host whose state may be lost. `network` is that of its genesis. */
-interface Rebuilder extends Trust {
+/** Describes a host whose state may be lost. `network` is that of its genesis. */
+interface RebuildOptions extends Trust {
   readonly directory: string;
-  /** The last epoch in which it signed and its number of writers, as the keys directory says; `undefined` in the first. */
+  /**
+   * The last epoch in which the host signed and its number of writers, from the keys directory; `undefined` in the
+   * first epoch.
+   */
   readonly signed: { readonly epoch: number; readonly writers: number | undefined } | undefined;
   readonly onBegin?: (epoch: number) => void;
 }
 
 /**
- * Prepares a state that was lost, from the host's own disk. In the first epoch, the log does the rest. After it, the
- * data then end where the host's last epoch began, and the host enters that again with its log and its guard.
+ * Rebuilds a lost state from the host's own disk. In the first epoch, replaying the write-ahead log does all the work.
+ * In later epochs, the rebuilt state ends where the host's last epoch began, and the host re-enters that epoch with its
+ * log and its guard.
  *
- * Returns that epoch; `undefined` in the first one, and if the state is there. It is bound to a stage only by the last
- * write, so after a crash all this runs again. Fault: INCOMPLETE, after which the state is empty. Throws STORAGE_*.
+ * Returns that epoch; `undefined` in the first epoch, and if the state exists. Only the last write binds the state to
+ * an epoch, so after a crash everything runs again. Fault: INCOMPLETE, after which the state is empty. Throws
+ * STORAGE_*.
  */
 export async function rebuildState(
   store: HostStore,
-  of: Rebuilder,
+  options: RebuildOptions,
 ): Promise<Result<number> | undefined> {
   if (store.stage !== undefined) return undefined;
   const trail = await store.trail.read();
@@ -53,45 +58,49 @@ export async function rebuildState(
   store.state.write(contests, [[logKeys.restoring, new Uint8Array(1)]]);
   const isEmpty = store.log.end.segment === 0 && store.log.end.offset === 0;
   const rebuilt =
-    isEmpty && trail.entered.length === 0 ? undefined : await rebuildAlong(trail, store, of);
+    isEmpty && trail.entered.length === 0
+      ? undefined
+      : await rebuildFromTrail(trail, store, options);
   if (rebuilt?.ok !== false) return rebuilt;
   await clear(store.state);
-  if (mayFollowOthers(trail, of)) return rebuilt;
-  // Following others would void the trail and the guard, and what is missing may be on a disk that is not mounted.
+  if (mayFollowOthers(trail, options)) return rebuilt;
+  // Following other hosts would void the trail and the guard, and the missing data may only be on an unmounted disk.
   throw new StorageError(
     "STORAGE_STATE_CORRUPT",
-    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: put back what is missing, or replace the new state by the old one; to start without ever signing again, move ${of.directory} away`,
+    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: put back what is missing, or replace the new state by the old one; to start without ever signing again, move ${options.directory} away`,
   );
 }
 
 /** False for a host that still belongs to a committee too small to recover from. */
-function mayFollowOthers({ entered }: Trail, { signed }: Rebuilder): boolean {
-  if (signed?.writers === undefined || signed.writers >= writersToRecover) return true;
+function mayFollowOthers({ entered }: Trail, { signed }: RebuildOptions): boolean {
+  if (signed?.writers === undefined || signed.writers >= writersToRecoverMin) return true;
   return (entered.at(-1)?.epoch ?? 0) > signed.epoch;
 }
 
-/** Rebuilds up to the last epoch of the trail. The first epoch needs nothing but the log. */
-async function rebuildAlong(
+/** Rebuilds up to the last epoch of the trail. The first epoch needs only the write-ahead log. */
+async function rebuildFromTrail(
   trail: Trail,
   store: HostStore,
-  of: Rebuilder,
+  options: RebuildOptions,
 ): Promise<Result<number> | undefined> {
   const last = trail.entered.at(-1);
-  const epoch = last?.group === of.network.group ? last.epoch : 0;
-  const network = epochOf(inNewestEpoch(hopsOf(trail), of), epoch);
-  if (network === undefined || epoch < (of.signed?.epoch ?? 0))
-    return fail("INCOMPLETE", `${join(of.directory, trailName)} is damaged, missing or old`);
+  const epoch = last?.group === options.network.group ? last.epoch : 0;
+  const network = epochOf(inNewestEpoch(trailAsStore(trail), options), epoch);
+  if (network === undefined || epoch < (options.signed?.epoch ?? 0))
+    return fail("INCOMPLETE", `${join(options.directory, trailName)} is damaged, missing or old`);
   if (epoch === 0) return undefined;
-  of.onBegin?.(epoch);
-  return rebuild(store, { ...of, network }, trail).catch(asFault);
+  options.onBegin?.(epoch);
+  return rebuild(store, { ...options, network }, trail).catch(asFault);
 }
 
-function hopsOf({ entries }: Trail): Pick<StateStore, "range"> {
+function trailAsStore({ entries }: Trail): Pick<StateStore, "range"> {
   const sorted = [...entries].sort(([a], [b]) => (a < b ? -1 : 1));
   return { range: ({ start, end }) => sorted.filter(([key]) => key >= start && key < end) };
 }
 
-/** Other hosts can make up for what is missing or damaged here, but not for a disk that fails. */
+/**
+ * Other hosts can supply missing or damaged data, so those errors become faults. A failing disk remains an exception.
+ */
 function asFault(error: unknown): Result<never> {
   const isBroken = error instanceof StorageError && error.code === "STORAGE_SNAPSHOT_BROKEN";
   if (isBroken) return fail("INCOMPLETE", "a snapshot does not fit the end of its epoch");
@@ -101,42 +110,44 @@ function asFault(error: unknown): Result<never> {
 
 async function rebuild(store: HostStore, trust: Trust, trail: Trail): Promise<Result<number>> {
   const { network } = trust;
-  const { network: before } = defined(network.parent, "it is not the first epoch");
+  const { network: previous } = defined(network.parent, "it is not the first epoch");
   store.batches.use(stagesOf(network));
   const gap = await indexHistory(store, network, trail.entered);
-  const kept = await wholeSnapshots(store.snapshots, network.epoch);
-  const ended = await reachEnd(store, trust, kept);
+  const snapshots = await wholeSnapshots(store.snapshots, network.epoch);
+  const ended = await restoreEpochEnd(store, trust, snapshots);
   if (ended === undefined)
     return fail("INCOMPLETE", `no snapshot and no batches here lead to epoch ${network.epoch}`);
-  // No checkpoint is restored: clients would get an old state as the newest.
-  store.state.write(trail.entries, snapshotWrites(kept, network.epoch), [
+  // No checkpoint is restored, because clients would get an old state as the newest.
+  store.state.write(trail.entries, snapshotWrites(snapshots, network.epoch), [
     [stateKeys.mirror, encodeState(ended)],
     [stateKeys.begun, bigEndian(ended.height, 6)],
     [logKeys.past, gap === undefined ? undefined : bigEndian(gap, 6)],
     [logKeys.rewinding, undefined],
-    [logKeys.group, stageBytes(before)],
+    [logKeys.group, stageBytes(previous)],
   ]);
   await store.state.flushed();
   return ok(network.epoch);
 }
 
 /**
- * Brings the replicated entries to the end of the epoch before, and returns the state there. A refounded epoch has no
- * snapshot, nor has one in which the host stopped at once: the batches since an older one are executed again then.
+ * Restores the replicated entries to the end of the previous epoch, and returns the state there. A refounded epoch has
+ * no snapshot, nor does one in which the host stopped immediately. In those cases the batches since an older snapshot
+ * are replayed.
  */
-async function reachEnd(
+async function restoreEpochEnd(
   store: HostStore,
   { network, verifier }: Trust,
-  kept: readonly NamedSnapshot[],
+  snapshots: readonly NamedSnapshot[],
 ): Promise<MirrorState | undefined> {
-  const named = kept.find(({ epoch }) => epoch === network.epoch);
-  if (named !== undefined) return (await restore(store, { named, newest: network })).ended;
-  const { at, network: before } = defined(network.parent, "it is not the first epoch");
-  const way = wayTo(store, { lineage: lineageOf(before), at, kept });
-  return way && executeAgain(store, { ...way, at, verifier });
+  const snapshot = snapshots.find(({ epoch }) => epoch === network.epoch);
+  if (snapshot !== undefined)
+    return (await restore(store, { named: snapshot, newest: network })).ended;
+  const { at, network: previous } = defined(network.parent, "it is not the first epoch");
+  const plan = wayTo(store, { lineage: lineageOf(previous), at, snapshots });
+  return plan && executeAgain(store, { ...plan, at, verifier });
 }
 
-/** Removes what a rebuilding wrote. The index of the blobs stays. */
+/** Removes what a failed rebuild wrote. The blob index stays. */
 async function clear(state: StateStore): Promise<void> {
   await removeReplicated(state);
   await removeKeys(state, { start: logKeys.batch(0), end: logKeys.batch(2 ** 47) });
