@@ -26,7 +26,7 @@ export async function lockIdentity(key: PublicKey): Promise<{ release(): Promise
 function identityInUseError(key: PublicKey): StorageError {
   return new StorageError(
     "IDENTITY_IN_USE",
-    `another process runs with the identity ${key.slice(0, 16)}…; two hosts with one key would sign contradicting blocks. Stop the other one first`,
+    `another process runs with the identity ${key.slice(0, 16)}…; two hosts with one key would sign conflicting blocks. Stop the other process first`,
   );
 }
 

@@ -172,7 +172,11 @@ export class FileBlobStore implements BlobStore {
     const locations = new Map<Digest, Place>();
     for (const { digest, bytes } of blobs) {
       if (sha256(bytes) !== digest)
-        throw new BlobError("BLOB_CORRUPT", digest, `the bytes are not blob ${digest}`);
+        throw new BlobError(
+          "BLOB_CORRUPT",
+          digest,
+          `the bytes do not match the digest of blob ${digest}`,
+        );
       if (locations.has(digest) || this.has(digest)) continue;
       const position = this.#packs.append(packedType, bytes);
       locations.set(digest, { kind: "packed", position, size: bytes.length });
@@ -405,5 +409,5 @@ export class FileBlobStore implements BlobStore {
 }
 
 function missingBlobError(digest: Digest): BlobError {
-  return new BlobError("BLOB_MISSING", digest, `blob ${digest} is not here`);
+  return new BlobError("BLOB_MISSING", digest, `blob ${digest} is not stored on this host`);
 }

@@ -63,7 +63,7 @@ export class ClaimedBucket implements Bucket {
     await this.#bucket.put(ownerName, { path, bytes: Buffer.byteLength(this.#owner) });
     // Another host may have claimed the bucket at the same moment.
     if (!(await this.#checkOwner()))
-      throw new BucketError(this.where, `it did not keep ${ownerName}`);
+      throw new BucketError(this.where, `the object ${ownerName} is missing after its upload`);
   }
 
   /**
@@ -93,7 +93,7 @@ export class ClaimedBucket implements Bucket {
     if (owner === undefined && (await this.#lacksContent()))
       throw new BucketError(
         this.where,
-        `the content that this host moved to a bucket is not here: put [blobs] s3 back as it was; if the content is lost, stop the host, and remove ${path} and data/state; ${rebuildWarning}`,
+        `the content that this host moved to a bucket is not in this one: restore the previous [blobs] s3 setting; if the content is lost, stop the host, and remove ${path} and data/state; ${rebuildWarning}`,
       );
     if (owner !== undefined && Buffer.from(owner).toString() !== this.#owner)
       throw new BucketError(

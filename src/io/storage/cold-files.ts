@@ -302,7 +302,7 @@ export class ColdFiles {
       return this.#bucket.release();
     }
     const others = rest.length === 0 ? "" : `, and so are ${rest.length} more`;
-    const reason = `${first} is missing or damaged there${others}; stop the host, and fetch it from others: smalti fsck --repair`;
+    const reason = `${first} is missing or damaged there${others}; stop the host, and fetch it from other hosts with: smalti fsck --repair`;
     throw new BucketError(this.#bucket.where, reason);
   }
 

@@ -87,7 +87,7 @@ export function refuseWithoutBucket(
   if (hasClaim || !new ColdIndex(index).isEmpty)
     throw new StorageError(
       "STORAGE_ELSEWHERE",
-      `some content of this host is in a bucket, but its configuration names none: put [blobs] s3 back; to leave the bucket, first run: smalti blobs migrate disk; if the bucket is lost, remove ${claimPath(directory)} and data/state; ${rebuildWarning}`,
+      `some content of this host is in a bucket, but its configuration names none: restore the [blobs] s3 setting; to leave the bucket, first run: smalti blobs migrate disk; if the bucket is lost, remove ${claimPath(directory)} and data/state; ${rebuildWarning}`,
     );
   rmSync(claimPath(directory), { force: true });
 }

@@ -78,7 +78,12 @@ export class DraftRecipe {
       const end = offset + size - splice.prefix - splice.suffix;
       for await (const piece of middle) {
         if (offset + piece.length <= end) await append(piece);
-        else throw new BlobError("BLOB_CORRUPT", digest, `the source sent too much of ${digest}`);
+        else
+          throw new BlobError(
+            "BLOB_CORRUPT",
+            digest,
+            `the source sent too many bytes for blob ${digest}`,
+          );
       }
       if (offset < end) return undefined;
       const previousSize = lengthOf(this.#previousExtents);

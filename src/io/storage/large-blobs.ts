@@ -186,7 +186,7 @@ export class LargeBlobs {
     if (bavail * bsize < blob.size + spareBytes)
       throw new StorageError(
         "STORAGE_WRITE_FAILED",
-        `${this.#directory} has ${bavail * bsize} bytes free, and needs ${blob.size + spareBytes} to write out the recipe of blob ${blob.digest}; free some`,
+        `${this.#directory} has ${bavail * bsize} bytes free, and needs ${blob.size + spareBytes} to expand the recipe (delta) of blob ${blob.digest}; free some disk space`,
       );
     const content = this.files.stream(blob, { start: 0, end: blob.size });
     const index = { isStored: isRemoved, markStored: () => undefined };
@@ -244,7 +244,7 @@ export class LargeBlobs {
       // truncated.
       const storedBytes = Math.min(size, (await handle.stat()).size);
       if (offset > storedBytes) {
-        const message = `only ${storedBytes} bytes of blob ${digest} are here, not ${offset}`;
+        const message = `only ${storedBytes} bytes of blob ${digest} are stored, so the transfer cannot resume at byte ${offset}`;
         throw new BlobError("BLOB_MISSING", digest, message);
       }
       const sums = await sumsOfPrefix(handle, offset);
@@ -266,7 +266,7 @@ export class LargeBlobs {
   ): Promise<void> {
     if (sums.digest() !== digest) {
       await discard();
-      const message = `the ${size} bytes received are not blob ${digest}`;
+      const message = `the ${size} bytes received do not match the digest of blob ${digest}`;
       throw new BlobError("BLOB_CORRUPT", digest, message);
     }
     // Another transfer of the same blob may have ended at the same moment.

@@ -62,7 +62,11 @@ export function openS3Bucket(options: S3Options): Bucket {
       const stored = await withRetries(requests, address, () =>
         client.getContentLength(objectKey(name)),
       );
-      if (stored !== bytes) throw new BucketError(address, `it has ${stored} bytes of ${name}`);
+      if (stored !== bytes)
+        throw new BucketError(
+          address,
+          `it has ${stored} bytes of ${name} after an upload of ${bytes}`,
+        );
     },
     get: (name, start, end) =>
       withRetries(requests, address, async () => {
@@ -127,7 +131,7 @@ async function confirmMissing(
     fetchPage({ prefix: key, count: 1, from }),
   ).next();
   if (first.done || first.value.key !== key) return;
-  const message = `it lists ${key}, but does not find it; if that lasts, delete the object`;
+  const message = `it lists ${key}, but reports it as missing; if this persists, delete the object`;
   throw new CodedError("BUCKET_FAILED", message);
 }
 
@@ -180,11 +184,11 @@ async function rejectFalseSuccess(
   if (!response.ok || !(isList || isCompletion(method, url))) return response;
   const text = await readText(response);
   if (isList && !isValidListing(text))
-    throw new CodedError("BUCKET_FAILED", "the answer is no list of objects");
+    throw new CodedError("BUCKET_FAILED", "the response is not a valid object listing");
   if (!isList && !/<CompleteMultipartUploadResult[\s>]/.test(text))
     throw new CodedError(
       "BUCKET_FAILED",
-      `it did not join the parts: ${parseErrorCode(text) ?? "no answer"}`,
+      `it did not complete the multipart upload: ${parseErrorCode(text) ?? "no error code"}`,
     );
   return new Response(text, response);
 }

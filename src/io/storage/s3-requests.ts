@@ -110,7 +110,7 @@ export function isCompletion(method: string, url: string): boolean {
 
 function abortAfter(controller: AbortController, ms: number): NodeJS.Timeout {
   const abort = (): void =>
-    controller.abort(new CodedError("TOO_SLOW", `no answer within ${ms / 1000} s`));
+    controller.abort(new CodedError("TOO_SLOW", `no response within ${ms / 1000} s`));
   return setTimeout(abort, ms).unref();
 }
 

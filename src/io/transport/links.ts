@@ -227,7 +227,7 @@ export class Links {
     });
     this.#connecting.add(socket);
     socket.setTimeout(handshakeMs, () =>
-      socket.destroy(new CodedError("TOO_SLOW", "no answer to the handshake")),
+      socket.destroy(new CodedError("TOO_SLOW", "the TLS handshake timed out")),
     );
     let isUp = false;
     socket.once("secureConnect", () => {

@@ -346,7 +346,7 @@ export function parseConfig(
   if (role === "writer" && mirror.trees.length > 0)
     throw new ConfigError(
       "CONFIG_MALFORMED",
-      `${source}: a writer holds all trees; leave out [mirror] trees, or make this host a reader`,
+      `${source}: a writer must store all trees; remove [mirror] trees, or make this host a reader`,
     );
   return parsed.output;
 }
@@ -361,7 +361,7 @@ export async function loadConfig(directory: string): Promise<Config> {
     refuseUnreadable(configFile, error);
     throw new ConfigError(
       "CONFIG_MISSING",
-      `no config at ${configFile}; create one with: smalti init --home ${directory}, or name another home with --home`,
+      `no config at ${configFile}; create one with: smalti init --home ${directory}, or select another home with --home`,
     );
   }
   return parseConfig(savedText(bytes, configFile), configFile, process.env);

@@ -13,7 +13,7 @@ export async function loadGenesis(path: string): Promise<LoadedNetwork> {
     refuseUnreadable(path, error);
     throw new ConfigError(
       "GENESIS_MISSING",
-      `no genesis at ${path}; copy the network's genesis.json there, or name it with --genesis`,
+      `no genesis at ${path}; copy the network's genesis.json there, or pass its path with --genesis`,
     );
   }
   const network = parseGenesis(savedText(bytes, path), path);

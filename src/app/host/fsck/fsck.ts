@@ -77,7 +77,7 @@ async function checkDataDirectory(
   if ((await formatOf(home.dataDirectory)) === 0)
     throw new StorageError(
       "STORAGE_OLD_FORMAT",
-      `${home.dataDirectory} is of an earlier release: start the host once, which migrates it, then stop it and check again`,
+      `${home.dataDirectory} was written by an earlier release: start the host once, which migrates it, then stop it and check again`,
     );
   const names = await readdir(home.dataDirectory).catch((): string[] => []);
   const hasRun = names.includes("log");
@@ -147,7 +147,7 @@ function checkLog(archive: Archive, report: ReportProblem): number {
     report({
       kind: "log",
       what: String(size),
-      detail: "the leaves do not yield the certified root",
+      detail: "the leaves do not hash to the certified root",
     });
   return size;
 }

@@ -32,7 +32,7 @@ class InputQueue<Input extends LoopInput> {
     const taken = this.#inputs.slice(this.#head, this.#head + max);
     this.#head += taken.length;
     for (const input of taken) this.bytes -= queuedCost(input);
-    assert(this.bytes >= 0, "no more is taken than was put in");
+    assert(this.bytes >= 0, "the queued bytes are never negative");
     // Dropping taken inputs only once they are half of the array keeps the cost per input constant.
     if (2 * this.#head >= this.#inputs.length) {
       this.#inputs = this.#inputs.slice(this.#head);

@@ -118,12 +118,12 @@ export class GarbageCollector implements Service {
     if (heights.newest === 0)
       throw new CodedError(
         "INCOMPLETE",
-        "nothing is served here yet, so all content may be needed",
+        "this host serves no height yet, so any content may be needed; try again later",
       );
     if (this.#deps.role.state.commit.index < store.recoveredUntil)
       throw new CodedError(
         "INCOMPLETE",
-        "this host is still executing its log, which may name any content; try again later",
+        "this host is still replaying its write-ahead log, which may reference any content; try again later",
       );
     const retained = keptHeights(config.retain, heights, await this.#namedHeights(heights.newest));
     if (!isDry) content.retainer.keep(retained);
@@ -295,7 +295,7 @@ class LiveSet {
       if (item.kind === "damaged")
         throw new CodedError(
           "STORAGE_STATE_CORRUPT",
-          `the directory ${item.root} cannot be read; look with: smalti fsck --repair`,
+          `the directory ${item.root} cannot be read; check this host with: smalti fsck --repair`,
         );
       if (item.kind === "file") {
         this.#add(item.digest);

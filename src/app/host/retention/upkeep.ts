@@ -64,7 +64,10 @@ export class Upkeep implements Service {
     if (copies === 0 || room === 0 || holding.isAll) return;
     void every(everyS * 1000, signal, () =>
       this.#adoptTrees().catch((error: unknown) =>
-        this.#deps.log.warn({ reason: String(error) }, "cannot tell which trees need more copies"),
+        this.#deps.log.warn(
+          { reason: String(error) },
+          "cannot determine which trees need more copies",
+        ),
       ),
     );
   }
@@ -76,7 +79,7 @@ export class Upkeep implements Service {
   /** Reports that some content is missing locally. More may be missing, so this starts a full scan. */
   miss(): void {
     if (performance.now() < this.#lastScanMs + scanIntervalMs) return;
-    this.#deps.log.warn({}, "some content is missing; searching for all that is");
+    this.#deps.log.warn({}, "some content is missing; scanning for other missing files");
     this.#startScan();
   }
 
@@ -95,10 +98,13 @@ export class Upkeep implements Service {
       const unavailable = await content.bringKept();
       if (fetcher.isStopped) return;
       if (unavailable > 0)
-        throw new CodedError("INCOMPLETE", `no host has ${unavailable} files that should be here`);
+        throw new CodedError(
+          "INCOMPLETE",
+          `${unavailable} missing files are not available from any host`,
+        );
       if (wanted !== holdings.wanted)
-        throw new CodedError("INCOMPLETE", "the list of trees to hold has grown");
-      if (!holdings.isWhole) log.info({ trees: wanted.patterns }, "now holding these trees");
+        throw new CodedError("INCOMPLETE", "more trees were added during the scan");
+      if (!holdings.isWhole) log.info({ trees: wanted.patterns }, "now mirroring these trees");
       holdings.arrived();
     });
   }
@@ -140,7 +146,7 @@ export class Upkeep implements Service {
       { ...options, self },
     );
     if (adopted.length === 0) return;
-    log.info({ trees: adopted, copies }, "too few others hold these trees: taking them on");
+    log.info({ trees: adopted, copies }, "these trees have too few copies; adopting them");
     holdings.takeOn(adopted);
     this.#startScan();
   }

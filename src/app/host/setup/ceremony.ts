@@ -126,7 +126,7 @@ async function awaitPeer(
     if (Date.now() > startMs)
       throw new CodedError(
         "NO_SERVER",
-        `${http} did not answer before the ceremony began; agree on a later time with its operator`,
+        `${http} did not respond before the ceremony began; agree on a later start time with its operator`,
       );
     await sleep(500);
   }
@@ -148,14 +148,14 @@ function checkPlanAndClock(
   if (differing.length > 0)
     throw new CodedError(
       "OTHER_PLAN",
-      `${http} was started with other options: ${differing.join(", ")}; all must be the same everywhere`,
+      `${http} was started with other options: ${differing.join(", ")}; all participants must use the same options`,
     );
   const middleMs = (exchange.sentMs + Date.now()) / 2;
   const aheadMs = Number(exchange.response["nowMs"]) - middleMs;
   if (Math.abs(aheadMs) < exchange.roundMs / 4) return;
   throw new CodedError(
     "CLOCK_WRONG",
-    `the clock of ${http} is ${(aheadMs / 1000).toFixed(1)} s ahead of this one; set the wrong one right, or use longer rounds`,
+    `the clock of ${http} is ${(aheadMs / 1000).toFixed(1)} s ahead of this one; correct the wrong clock, or use longer rounds`,
   );
 }
 
@@ -185,7 +185,7 @@ async function runRounds(
     if (participant.isCutOff)
       throw new CodedError(
         "NO_QUORUM",
-        "too few of the others were heard in time; they may have agreed without this one: ask them",
+        "too few participants responded in time; they may have agreed without this one, so check with their operators",
       );
     const { decisions, round } = participant;
     if (decisions === undefined) continue;

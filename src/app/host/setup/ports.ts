@@ -57,7 +57,7 @@ export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
   for (let tries = 0; ports.length < count; tries++) {
     if (tries > triesMax)
-      throw new CodedError("LISTEN_FAILED", `no ${count} free ports on 127.0.0.1`);
+      throw new CodedError("LISTEN_FAILED", `cannot find ${count} free ports on 127.0.0.1`);
     const port = from + randomInt(slicePorts);
     if (triedPorts.has(port) || ports.includes(port)) continue;
     triedPorts.add(port);

@@ -186,7 +186,7 @@ export class Archive {
   get hashes(): HashReader {
     return (level, index) => {
       const hash = this.#state.get(stateKeys.hash(level, index));
-      assert(hash !== undefined, `log hash ${level}/${index} is there`);
+      assert(hash !== undefined, `log hash ${level}/${index} is stored`);
       return hash;
     };
   }

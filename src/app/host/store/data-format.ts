@@ -45,7 +45,7 @@ export async function migrateData(
     if (version === 0 && isFromSplit)
       throw new StorageError(
         "STORAGE_OLD_FORMAT",
-        `${directory} is of release dfc8607, and the group of this host began with a split: this release cannot take over the state of such a group; go on with dfc8607`,
+        `${directory} was written by release dfc8607, and this host's group began with a split: this release cannot migrate the state of such a group; keep running dfc8607`,
       );
     for (const migrate of migrations.slice(version)) await migrate(directory);
     const formatFile = join(directory, formatFileName);
@@ -82,7 +82,7 @@ async function readFormatFile(path: string): Promise<number | undefined> {
   if (version !== undefined) return Number(version);
   throw new StorageError(
     "STORAGE_STATE_CORRUPT",
-    `${path} is damaged: it should hold the number of a format; remove the file, and start again`,
+    `${path} is damaged: it should contain a format version; remove the file, and start again`,
   );
 }
 

@@ -131,11 +131,14 @@ export class HostStore {
         return this.#appendLog(record.record);
       case "guard":
         // A host signs again only once it has records of everything that it signed before.
-        assert(record.place >= this.#guard.place, "the guard never goes back");
+        assert(record.place >= this.#guard.place, "the guard's round never decreases");
         this.#mayHaveSignedMore = false;
         return this.#updateGuard({ place: record.place });
       case "guard-checkpoint":
-        assert(record.guard.size >= this.#guard.checkpoint.size, "nor for checkpoints");
+        assert(
+          record.guard.size >= this.#guard.checkpoint.size,
+          "the guard's checkpoint never shrinks",
+        );
         return this.#updateGuard({ checkpoint: record.guard });
       case "guard-split":
         this.#guard = { ...this.#guard, joined: record.record };
@@ -237,7 +240,7 @@ export class HostStore {
     request: Question,
     recent: (name: RecordName) => Uint8Array | undefined,
   ): Promise<Uint8Array> {
-    const protocol = defined(this.#protocol, "a host that is asked knows its network");
+    const protocol = defined(this.#protocol, "a host recovers before it serves requests");
     if (request.type === "serve-range")
       return protocol.rangeFrame(await this.batches.range(request.after));
     return protocol.recordsFrame(await this.records(request.names, recent));
@@ -395,7 +398,7 @@ export class HostStore {
     if (!this.#isWriter) return undefined;
     throw new StorageError(
       "STORAGE_LOG_CORRUPT",
-      `a record of the log cannot be decoded: ${result.error.detail}`,
+      `a record of the write-ahead log cannot be decoded: ${result.error.detail}`,
     );
   }
 
@@ -421,7 +424,7 @@ export class HostStore {
     if (parent === undefined || !isAt(stored, parent))
       throw new StorageError(
         "STORAGE_OTHER_NETWORK",
-        `${this.#directory} has the data of another network than the one in ${genesisFile}; use another directory ([store] dir), or the genesis of that network`,
+        `${this.#directory} has the data of a network other than the one in ${genesisFile}; use another directory ([store] dir), or the genesis of that network`,
       );
     return this.#moveTo(network, parent);
   }

@@ -70,38 +70,50 @@ export function createMetrics() {
     round: gauge("consensus_round", "Current round of the block DAG"),
     view: gauge(
       "consensus_view",
-      "Current view; modulo the number of writers, it names the proposer",
+      "Current view. The proposer is the view modulo the number of writers",
     ),
-    commit: gauge("consensus_commit", "Commits made or adopted"),
-    quorumCommit: gauge("consensus_quorum_commit", "Newest commit that an honest writer has"),
-    messages: gauge("broadcast_messages", "Application messages ordered"),
+    commit: gauge("consensus_commit", "Commits that this host decided or received from peers"),
+    quorumCommit: gauge(
+      "consensus_quorum_commit",
+      "Newest commit that at least one honest writer has reached",
+    ),
+    messages: gauge("broadcast_messages", "Application messages ordered since the genesis"),
     /** Set by writers only, because a reader never signs. */
     signing: gauge("consensus_signing", "1 while this host signs blocks", ["role"]),
     ...linkMetrics({ gauge, counter }, registers),
-    clockAhead: gauge("clock_ahead_seconds", "How far a writer's clock is ahead of most others", [
-      "writer",
-    ]),
+    clockAhead: gauge(
+      "clock_ahead_seconds",
+      "How far a writer's clock is ahead of most other writers' clocks, seconds",
+      ["writer"],
+    ),
     pendingBytes: gauge("pool_bytes", "Bytes of payload waiting to be proposed"),
     waitingBlocks: gauge("waiting_blocks", "Blocks waiting for missing parents"),
-    graphBlocks: gauge("graph_blocks", "Blocks above the horizon"),
+    graphBlocks: gauge("graph_blocks", "Blocks in memory, above the garbage-collection round"),
     backlog: gauge("execution_backlog", "Batches accepted and not executed yet"),
-    pendingUpdates: gauge("pending_updates", "Updates accepted and not yet published or refused"),
+    pendingUpdates: gauge("pending_updates", "Updates accepted and not yet published or rejected"),
     ...healthMetrics({ gauge }),
-    logSize: gauge("log_size", "Leaves of the certified log"),
-    dropped: counter("dropped_total", "Inputs without effect, by reason", ["code"]),
-    skipped: counter("execution_skips_total", "Parts of batches that execution skipped"),
-    gcDeleted: counter("gc_deleted_total", "Blobs removed because no kept height needs them"),
+    logSize: gauge("log_size", "Leaves of the certified transparency log"),
+    dropped: counter("dropped_total", "Inputs that were dropped, by error code", ["code"]),
+    skipped: counter(
+      "execution_skips_total",
+      "Parts of batches that execution skipped because of a bug",
+    ),
+    gcDeleted: counter(
+      "gc_deleted_total",
+      "Blobs removed because no retained height references them",
+    ),
     gcSeconds: gauge("gc_duration_seconds", "Duration of the last garbage collection, seconds"),
-    evidence: counter("evidence_total", "Proven misdeeds", ["kind", "offender"]),
+    evidence: counter("evidence_total", "Proven cases of misbehaviour", ["kind", "offender"]),
     ...accountabilityMetrics({ gauge, counter }),
-    verifyFailures: counter("verify_failures_total", "Invalid answers of sources", [
-      "peer",
-      "kind",
-    ]),
+    verifyFailures: counter(
+      "verify_failures_total",
+      "Responses from sources that failed verification",
+      ["peer", "kind"],
+    ),
     syncBytes: counter("sync_bytes_total", "Bytes of content fetched", ["peer"]),
     syncSeconds: new Histogram({
       name: "smalti_wal_fsync_seconds",
-      help: "Time to make log and guard durable, seconds",
+      help: "Time to sync the write-ahead log and the guard (last-signed record), seconds",
       buckets: [0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.2, 1],
       registers,
     }),
@@ -119,17 +131,23 @@ function healthMetrics({ gauge }: Pick<MetricFactories, "gauge">) {
       "When a quorum last confirmed the newest state, POSIX seconds",
     ),
     writersOut: gauge("writers_out", "Writers that are suspected, dead or convicted"),
-    writersOutMax: gauge("writers_out_max", "Writers that may be out while the order goes on"),
+    writersOutMax: gauge(
+      "writers_out_max",
+      "Number of writers that can fail before consensus stops",
+    ),
     convicted: gauge("convicted_hosts", "Hosts that are convicted and not pardoned"),
-    diskFree: gauge("disk_free_bytes", "Free space of the home's file system"),
-    diskSize: gauge("disk_size_bytes", "Size of the home's file system"),
+    diskFree: gauge(
+      "disk_free_bytes",
+      "Free space on the file system of the home directory, bytes",
+    ),
+    diskSize: gauge("disk_size_bytes", "Size of the file system of the home directory, bytes"),
   };
 }
 
 /** Metrics about the links between writers. */
 function linkMetrics({ gauge, counter }: MetricFactories, registers: Registry[]) {
   return {
-    peers: gauge("peers", "Other writers that this host is linked to"),
+    peers: gauge("peers", "Other writers that this host is connected to"),
     linkBytes: new MirroredCounter({
       name: "smalti_link_sent_bytes",
       help: "Bytes sent to other writers, before TLS",
@@ -137,7 +155,7 @@ function linkMetrics({ gauge, counter }: MetricFactories, registers: Registry[])
     }),
     refusedLinks: counter(
       "links_refused_total",
-      "Connections refused because the peer did not prove to be a writer",
+      "Connections refused because the peer did not authenticate as a writer",
     ),
     disconnects: counter("peer_disconnects_total", "Links closed because the peer misbehaved", [
       "peer",
@@ -148,10 +166,14 @@ function linkMetrics({ gauge, counter }: MetricFactories, registers: Registry[])
 /** Metrics about other hosts. */
 function accountabilityMetrics({ gauge, counter }: MetricFactories) {
   return {
-    opinion: gauge("opinion", "Opinion on another writer: 0 ok, 1 suspected, 2 dead", ["host"]),
+    opinion: gauge(
+      "opinion",
+      "Failure detector's opinion of another writer: 0 ok, 1 suspected, 2 dead",
+      ["host"],
+    ),
     challenges: counter(
       "challenges_total",
-      "Challenges to hosts to prove that they store content",
+      "Challenges sent to hosts to prove that they store content, by result",
       ["host", "result"],
     ),
   };

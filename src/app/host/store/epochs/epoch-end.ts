@@ -24,10 +24,10 @@ export function hopAtEnd(store: StateStore, { group, epoch }: Network): Uint8Arr
   if (note === undefined) return undefined;
   const leafIndex = size - leafFromEnd;
   const leaf = store.get(stateKeys.leaf(leafIndex));
-  assert(leaf !== undefined, "the log's own leaves are there");
+  assert(leaf !== undefined, "the leaves of the transparency log are stored");
   const hashes = inclusionProof(leafIndex, size, (level, index) => {
     const hash = store.get(stateKeys.hash(level, index));
-    assert(hash !== undefined, "and its hashes");
+    assert(hash !== undefined, "the hashes of the transparency log are stored");
     return hash;
   });
   const text = Buffer.from(note).toString();
@@ -118,5 +118,5 @@ export function protocolAt(
   index: number,
 ): Network["consensus"] {
   const span = spans.find(({ last }) => index <= last);
-  return defined(span, "the last stage has no end").protocol;
+  return defined(span, "the last epoch span has no end").protocol;
 }

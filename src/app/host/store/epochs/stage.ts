@@ -111,6 +111,6 @@ export function stageFault(network: Network, follower: FollowedStage): Result<ne
     ? fail("OTHER_EPOCH", `epoch ${epoch} has ended; see /.smalti/epochs`)
     : fail(
         "OTHER_GROUP",
-        "this host follows another group; see /.smalti/splits.json for what became of yours",
+        "this host follows another group; see /.smalti/splits.json for what happened to your group",
       );
 }

@@ -292,7 +292,7 @@ export async function restore(
   const decoded = decodeState(encoded);
   const hasExpectedSize = decoded.ok && decoded.value.log.size === at.size;
   if (!hasExpectedSize || !equalBytes(rootOf(decoded.value.log), at.root))
-    throw brokenSnapshotError("it is not the state at the end of the epoch before");
+    throw brokenSnapshotError("it is not the state at the end of the previous epoch");
   return { ended: decoded.value, encoded, next: next.parent };
 }
 
@@ -361,7 +361,7 @@ class EntryReplacer {
     this.#removeUpTo(`${replicatedSpaces[this.#space]}0`, retained);
     this.#space++;
     this.#from = `${replicatedSpaces[this.#space]}/`;
-    assert(this.#space <= replicatedSpaces.length, "entries come in the order of their kinds");
+    assert(this.#space <= replicatedSpaces.length, "entries are ordered by key space");
   }
 
   #removeUpTo(end: string, retained: ReadonlySet<string>): void {

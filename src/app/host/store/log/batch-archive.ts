@@ -87,7 +87,7 @@ export class BatchArchive {
   /** Accepts a certificate, and stores it if one is due. The batches that it certifies may arrive later. */
   keepCertificate(certificate: Certificate): void {
     const { index } = certificate;
-    assert(index > 0, "a certificate is of a batch");
+    assert(index > 0, "a certificate covers at least one batch");
     if (index > (this.#newest?.index ?? 0)) {
       this.#newest = certificate;
       // After a restart the next certificate may take a long time, and followers need the batches that are already

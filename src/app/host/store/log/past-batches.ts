@@ -34,7 +34,8 @@ export class PastBatches {
   /** The log, opened on first use: most hosts have none. */
   get log(): Promise<RecordLog> {
     // A request may arrive during the change to the next epoch, and nothing would close a reopened log.
-    if (this.#isClosed) return Promise.reject(new CodedError("STOPPED", "the epoch is over here"));
+    if (this.#isClosed)
+      return Promise.reject(new CodedError("STOPPED", "this host has left the epoch"));
     this.#log ??= openRecordLog({
       directory: this.#directory,
       durable: positionOf(this.#state.get(logKeys.pastEnd)),

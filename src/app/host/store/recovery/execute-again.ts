@@ -89,7 +89,10 @@ export async function executeAgain(
   await state.flushed();
   let ended: MirrorState | undefined;
   if (named === undefined) await removeReplicated(state);
-  else ended = (await restore(store, { named, newest: defined(epochs.at(-1), "one") })).ended;
+  else
+    ended = (
+      await restore(store, { named, newest: defined(epochs.at(-1), "a replay plan has an epoch") })
+    ).ended;
   for (const [i, network] of epochs.entries()) {
     const next = epochs[i + 1]?.parent?.at;
     state.write(epochStartWrites(state, network, ended), [
@@ -102,7 +105,7 @@ export async function executeAgain(
     await state.flushed();
     ended = await replayEpoch(store, { network, at: next ?? at, verifier });
   }
-  assert(ended !== undefined, "a way has an epoch");
+  assert(ended !== undefined, "a replay plan has an epoch");
   state.write([[stateKeys.certifiedState, encodeState(ended)]]);
   await state.flushed();
   return ended;
@@ -136,7 +139,7 @@ async function replayEpoch(
   const { state, blobs } = store;
   const lists = new Map<string, EncodedChanges>();
   const executor = new Executor(
-    defined(stateIn(store.state), "it has just been written"),
+    defined(stateIn(store.state), "the epoch's initial state was just written"),
     mirrorConfigOf(network, verifier),
     {
       get: (key) => state.get(key),
@@ -162,7 +165,7 @@ async function replayEpoch(
     if (index >= at.commit.index) break;
     const until = Math.min(at.commit.index, index + batchesPerRead);
     const batches = await store.batches.batches(index, until);
-    assert(batches.length > 0, "all batches up to there are here");
+    assert(batches.length > 0, "all batches up to the checkpoint are stored");
     for (const batch of batches) {
       await perform(executor.accept(batch));
       lists.clear();

@@ -67,7 +67,7 @@ export async function rebuildState(
   // Following other hosts would void the trail and the guard, and the missing data may only be on an unmounted disk.
   throw new StorageError(
     "STORAGE_STATE_CORRUPT",
-    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: put back what is missing, or replace the new state by the old one; to start without ever signing again, move ${options.directory} away`,
+    `cannot rebuild the state from this disk: ${rebuilt.error.detail}; too few other writers exist to recover from them: restore the missing files, or replace the new state by the old one; to start without ever signing again, move ${options.directory} away`,
   );
 }
 
@@ -103,7 +103,7 @@ function trailAsStore({ entries }: Trail): Pick<StateStore, "range"> {
  */
 function asFault(error: unknown): Result<never> {
   const isBroken = error instanceof StorageError && error.code === "STORAGE_SNAPSHOT_BROKEN";
-  if (isBroken) return fail("INCOMPLETE", "a snapshot does not fit the end of its epoch");
+  if (isBroken) return fail("INCOMPLETE", "a snapshot does not match the end of its epoch");
   if (error instanceof BlobError) return fail("INCOMPLETE", error.message);
   throw error;
 }
@@ -116,7 +116,10 @@ async function rebuild(store: HostStore, trust: Trust, trail: Trail): Promise<Re
   const snapshots = await wholeSnapshots(store.snapshots, network.epoch);
   const ended = await restoreEpochEnd(store, trust, snapshots);
   if (ended === undefined)
-    return fail("INCOMPLETE", `no snapshot and no batches here lead to epoch ${network.epoch}`);
+    return fail(
+      "INCOMPLETE",
+      `this disk has neither a snapshot nor the batches that lead to epoch ${network.epoch}`,
+    );
   // No checkpoint is restored, because clients would get an old state as the newest.
   store.state.write(trail.entries, snapshotWrites(snapshots, network.epoch), [
     [stateKeys.mirror, encodeState(ended)],

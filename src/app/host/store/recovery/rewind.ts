@@ -36,7 +36,7 @@ export async function rewind(
   if (plan === undefined)
     throw new StorageError(
       "STORAGE_BEFORE_SPLIT",
-      `the network goes on from leaf ${checkpoint.size}, but this host has executed more and lacks the data to go back; remove the directories "state" and "log" to follow the network from the beginning`,
+      `the network continues from leaf ${checkpoint.size}, but this host has executed more and lacks the data to rewind; remove the directories "state" and "log" to follow the network from the beginning`,
     );
   await executeAgain(store, { ...plan, at: checkpoint, verifier });
   return true;
@@ -47,7 +47,7 @@ export async function rewind(
  * longer, while batches without content only advance the clock.
  */
 function hasExecutedPast(store: HostStore, next: Network): boolean {
-  const at = defined(next.parent, "it follows an epoch").at;
+  const at = defined(next.parent, "a refounded epoch has a parent").at;
   const state = stateIn(store.state);
   if (state === undefined || state.log.size > at.size) return state !== undefined;
   return state.commit.index > at.commit.index && !hasReached(store.state, next);
