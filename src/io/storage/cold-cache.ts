@@ -1,6 +1,7 @@
 import { constants } from "node:fs";
 import { open, stat, truncate } from "node:fs/promises";
 import { join } from "node:path";
+import { BoundedMap } from "../../core/base/index.ts";
 import { writeWhole } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import type { ColdIndex } from "./cold-index.ts";
@@ -31,7 +32,7 @@ interface ColdCacheDeps {
 export class ColdCache {
   readonly #deps: ColdCacheDeps;
   /** Maps each file to its last use, in milliseconds of the monotonic clock. */
-  readonly #lastUsedMs = new Map<string, number>();
+  readonly #lastUsedMs = new BoundedMap<string, number>(trackedFilesMax, "oldest");
   /** Ranges that are being restored. Bound: one per range that a read is waiting for. */
   readonly #restoring = new Map<string, Promise<boolean>>();
   #eviction: Promise<void> = Promise.resolve();
@@ -138,10 +139,9 @@ export class ColdCache {
   }
 
   #touch(name: string): void {
+    // Not "least-recent": the eviction scan reads this map, and that must not count as a use.
     this.#lastUsedMs.delete(name);
     this.#lastUsedMs.set(name, performance.now());
-    for (const oldest of this.#lastUsedMs.keys())
-      if (this.#lastUsedMs.size > trackedFilesMax) this.#lastUsedMs.delete(oldest);
   }
 
   /** Measures the bytes on the disk of files that are also in the bucket. */

@@ -1,6 +1,7 @@
 import { open, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { Backoff } from "../../core/base/index.ts";
 import { syncDirectory } from "../files/index.ts";
 import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
 import { isColdName, packName, packNumber } from "./blob-places.ts";
@@ -10,8 +11,8 @@ import { ColdIndex } from "./cold-index.ts";
 
 /** Most concurrent uploads. */
 const uploadConcurrency = 4;
-/** Delay between two passes, milliseconds. While the bucket fails, exponential backoff doubles it up to `longest`. */
-const passDelayMs = { first: 500, longest: 60_000 };
+/** Delay between two passes, milliseconds. While the bucket fails, exponential backoff doubles it up to `maxMs`. */
+const passDelay = { firstMs: 500, maxMs: 60_000 };
 /** Minimum delay if the cache is full and all its files are in use, milliseconds. */
 const fullCacheDelayMs = 5000;
 
@@ -172,19 +173,24 @@ export class ColdFiles {
 
   async #run(files: FinishedFiles): Promise<void> {
     await this.cache.measure();
-    for (let waitMs: number = passDelayMs.first; !this.#stop.signal.aborted; ) {
+    const backoff = new Backoff(passDelay);
+    // The first delay is for successful passes, so a failure starts with the second.
+    backoff.next();
+    while (!this.#stop.signal.aborted) {
       this.#isBusy = true;
       try {
         if (this.target === "disk") await this.#migrateToDisk(files);
         else await this.#offload(files);
-        [this.#isBusy, this.#lastError, waitMs] = [false, undefined, passDelayMs.first];
+        this.#isBusy = false;
+        this.#lastError = undefined;
+        backoff.reset();
       } catch (error) {
         const reason = error instanceof Error ? error.message : String(error);
         if (this.#lastError === undefined) this.#onTrouble(reason);
         this.#lastError = reason;
-        waitMs = Math.min(2 * waitMs, passDelayMs.longest);
       }
-      await this.#waitForNextPass(waitMs * (0.5 + Math.random()), this.#lastError === undefined);
+      const delayMs = backoff.next() * (0.5 + Math.random());
+      await this.#waitForNextPass(delayMs, this.#lastError === undefined);
     }
   }
 
@@ -195,7 +201,7 @@ export class ColdFiles {
       this.#wake = resolve;
     });
     if (isIdle && !this.#hasWork && !this.cache.isFull) {
-      const retryTimer = this.#deleteError && setTimeout(this.#wake, passDelayMs.longest).unref();
+      const retryTimer = this.#deleteError && setTimeout(this.#wake, passDelay.maxMs).unref();
       return woken.finally(() => clearTimeout(retryTimer));
     }
     const pause = sleep(this.#hasWork ? ms : Math.max(ms, fullCacheDelayMs), undefined, {

@@ -1,7 +1,7 @@
 import { openAsBlob } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { S3mini, S3ServiceError } from "s3mini";
-import { CodedError } from "../../core/base/index.ts";
+import { Backoff, CodedError } from "../../core/base/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import { EndlessListingError, listObjects, type Page } from "./s3-listing.ts";
 import { isCompletion, type S3Keys, S3Requests } from "./s3-requests.ts";
@@ -24,8 +24,8 @@ const partBytes = 8 * 1024 * 1024;
 const partsMax = 9000;
 /** Attempts per request. */
 const attemptsMax = 5;
-/** Base of the exponential backoff, milliseconds. After attempt n, the delay is random up to this times 2^n. */
-const backoffBaseMs = 200;
+/** Exponential backoff between attempts. Each actual delay is random, between zero and the current step. */
+const retryDelay = { firstMs: 400, maxMs: 3200 };
 const pageSize = 1000;
 /** Longest page of a listing. A key has at most 1024 bytes, and XML may take six for each. */
 const documentBytesMax = 16 * 1024 * 1024;
@@ -245,6 +245,7 @@ async function withRetries<T>(
   address: string,
   work: () => Promise<T>,
 ): Promise<T> {
+  const backoff = new Backoff(retryDelay);
   for (let attempt = 1; ; attempt++) {
     try {
       return await work();
@@ -252,7 +253,7 @@ async function withRetries<T>(
       if (error instanceof EndlessListingError) throw error;
       if (!isTransient(error) || attempt === attemptsMax || requests.isClosed)
         throw new BucketError(address, String(error), error);
-      await sleep(Math.random() * backoffBaseMs * 2 ** attempt);
+      await sleep(Math.random() * backoff.next());
     }
   }
 }

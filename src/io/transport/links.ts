@@ -4,6 +4,7 @@ import { connect, createServer, type Server, type TLSSocket } from "node:tls";
 import {
   Allowance,
   type Author,
+  Backoff,
   CodedError,
   type LinkName,
   limits,
@@ -39,9 +40,8 @@ export interface LinkEvents {
 }
 
 const handshakeMs = 5000;
-const firstBackoffMs = 100;
-/** Restarted writers reconnect within 1.5 times this delay. */
-const longestBackoffMs = 1000;
+/** Exponential backoff between attempts to dial a peer. Restarted writers reconnect within 1.5 times `maxMs`. */
+const redialDelay = { firstMs: 100, maxMs: 1000 };
 /** Most unauthenticated connections at a time. */
 const unauthenticatedMax = 64;
 /** Rate limit for new links per peer. Each one costs a hello and a response with what the peer lacks. */
@@ -137,7 +137,13 @@ export class Links {
       this.#server.listen(this.#listen.port, this.#listen.host, () => resolve());
     });
     this.#livenessTimer = setInterval(() => this.#checkLiveness(), livenessTickMs);
-    for (const peer of this.#peers) if (peer.author > this.#self) this.#dial(peer, firstBackoffMs);
+    for (const peer of this.#peers) {
+      if (peer.author <= this.#self) continue;
+      const backoff = new Backoff(redialDelay);
+      // The first delay is for a link that was up, so a failed attempt starts with the second.
+      backoff.next();
+      this.#dial(peer, backoff);
+    }
   }
 
   /** The port on which it listens. */
@@ -214,7 +220,7 @@ export class Links {
     return (this.#bannedUntil.get(peer) ?? 0) > performance.now();
   }
 
-  #dial(peer: LinkPeer, backoffMs: number): void {
+  #dial(peer: LinkPeer, backoff: Backoff): void {
     if (this.#isClosed) return;
     const colon = peer.address.lastIndexOf(":");
     const socket = connect({
@@ -243,11 +249,11 @@ export class Links {
     socket.once("close", () => {
       this.#connecting.delete(socket);
       if (this.#isClosed) return;
-      const nextBackoffMs = isUp ? firstBackoffMs : Math.min(backoffMs * 2, longestBackoffMs);
+      if (isUp) backoff.reset();
       const bannedMs = (this.#bannedUntil.get(peer.author) ?? 0) - performance.now();
       // Jitter keeps hosts from dialling all at the same time.
-      const waitMs = Math.max(0, bannedMs) + nextBackoffMs * (0.5 + Math.random());
-      const timer = setTimeout(() => this.#dial(peer, nextBackoffMs), waitMs);
+      const waitMs = Math.max(0, bannedMs) + backoff.next() * (0.5 + Math.random());
+      const timer = setTimeout(() => this.#dial(peer, backoff), waitMs);
       this.#timers.set(peer.author, timer);
     });
   }
