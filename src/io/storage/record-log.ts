@@ -21,7 +21,7 @@ import {
 
 const recordBytesMax = 2 ** 31 - 1;
 /** Read-ahead, the minimum bytes per disk access: for a single record, and for many adjacent ones. */
-const readAheadBytes = { one: 4096, many: 1 << 17 };
+const readAheadBytes = { single: 4096, adjacent: 1 << 17 };
 const scanChunkBytes = 1 << 20;
 
 /** Returns the file name of a segment. */
@@ -213,11 +213,11 @@ export class FileRecordLog implements RecordLog {
   }
 
   read(position: Position): Promise<LogRecord> {
-    return new RecordReader(this.#segments, readAheadBytes.one).read(position);
+    return new RecordReader(this.#segments, readAheadBytes.single).read(position);
   }
 
   reader(): RecordReader {
-    return new RecordReader(this.#segments, readAheadBytes.many);
+    return new RecordReader(this.#segments, readAheadBytes.adjacent);
   }
 
   /**

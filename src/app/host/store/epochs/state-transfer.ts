@@ -76,7 +76,7 @@ export function madeSnapshot(state: Pick<StateStore, "get">): NamedSnapshot | un
 
 /**
  * Returns the quorum's record of the snapshot with which an epoch began, once it is certified: its leaf is among the
- * first `size` leaves of the log. Until then a refounded network may go on without that record.
+ * first `size` leaves of the log. Until then a refounded network may continue without that record.
  */
 export function certifiedName(
   state: Pick<StateStore, "get">,
