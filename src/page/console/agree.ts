@@ -2,58 +2,63 @@ import { answerOf } from "./answer.ts";
 import { el, find, say, tile } from "./dom.ts";
 import type { Host, Proof, Shape, View } from "./view.ts";
 
-/** From this number of hosts on, tiles are small and have no labels. */
-const many = 25;
-/** Reasons that stand open; others are folded. */
-const reasonsOpen = 8;
+/** With at least this many hosts, tiles are small and have no labels. */
+const compactFrom = 25;
+/** The number of reasons that are visible; the rest are collapsed. */
+const visibleReasonsMax = 8;
 
-/** Shows the hosts as tiles, with the answer above and the reasons below. */
+/** Shows the hosts as tiles, with the summary above and the reasons below. */
 export function showAgreement(view: View): void {
-  const answer = answerOf(view, Date.now());
-  say(find("#agree .answer"), answer.title);
-  say(find("#agree .text"), answer.text);
+  const summary = answerOf(view, Date.now());
+  say(find("#agree .answer"), summary.title);
+  say(find("#agree .text"), summary.text);
   const next = find("#agree .next");
   next.replaceChildren(
-    ...(answer.next === undefined ? [] : [el("b", {}, "Next: "), `${answer.next} `]),
-    ...(answer.command === undefined ? [] : [el("kbd", {}, answer.command)]),
+    ...(summary.next === undefined ? [] : [el("b", {}, "Next: "), `${summary.next} `]),
+    ...(summary.command === undefined ? [] : [el("kbd", {}, summary.command)]),
   );
-  const isMany = view.hosts.length >= many;
-  const groups = [true, false].map((isWriter) => groupOf(view, isWriter));
+  const isCompact = view.hosts.length >= compactFrom;
+  const groups = [true, false].map((isWriter) => renderGroup(view, isWriter));
   const hosts = find("#agree .hosts");
-  hosts.classList.toggle("many", isMany);
+  hosts.classList.toggle("many", isCompact);
   hosts.replaceChildren(...groups.flatMap((group) => group ?? []));
-  showReasons(view.hosts.filter(({ why }) => why !== ""));
-  document.title = `${answer.title} smalti`;
-  showIcon(worstOf(view.hosts));
+  showReasons(view.hosts.filter(({ why: reason }) => reason !== ""));
+  document.title = `${summary.title} smalti`;
+  showIcon(worstState(view.hosts));
 }
 
-function groupOf({ hosts, trust }: View, isWriter: boolean): HTMLElement | undefined {
-  const own = hosts.filter((host) => host.isWriter === isWriter);
-  if (own.length === 0) return undefined;
+function renderGroup({ hosts, trust }: View, isWriter: boolean): HTMLElement | undefined {
+  const members = hosts.filter((host) => host.isWriter === isWriter);
+  if (members.length === 0) return undefined;
   const label = isWriter ? `Writers, ${trust.network.quorum} needed` : "Readers";
-  const isMany = hosts.length >= many;
+  const isCompact = hosts.length >= compactFrom;
   return el(
     "div",
     {},
     el("small", {}, label),
-    el("ul", {}, ...own.map((host) => tileOf(host, isMany))),
+    el("ul", {}, ...members.map((host) => renderTile(host, isCompact))),
   );
 }
 
-function tileOf({ name, url, is, word }: Host, isMany: boolean): HTMLElement {
-  if (isMany)
-    return el("li", {}, el("span", { class: "unseen" }, `${name} ${word}`), titled(is, name, word));
+function renderTile({ name, url, is: state, word: label }: Host, isCompact: boolean): HTMLElement {
+  if (isCompact)
+    return el(
+      "li",
+      {},
+      el("span", { class: "unseen" }, `${name} ${label}`),
+      tileWithTitle(state, name, label),
+    );
   const link = el("a", { href: `${url}/`, rel: "noreferrer" }, name);
-  return el("li", {}, tile(is), link, el("span", {}, word));
+  return el("li", {}, tile(state), link, el("span", {}, label));
 }
 
-function titled(is: Shape, name: string, word: string): HTMLElement {
-  const made = tile(is);
-  made.title = `${name} ${word}`;
-  return made;
+function tileWithTitle(state: Shape, name: string, label: string): HTMLElement {
+  const element = tile(state);
+  element.title = `${name} ${label}`;
+  return element;
 }
 
-/** Keeps the proofs that the user unfolded. */
+/** Shows the reasons, and keeps open the proofs that the user expanded. */
 function showReasons(hosts: readonly Host[]): void {
   const list = find("#agree .why");
   const open = new Set(
@@ -71,12 +76,12 @@ function showReasons(hosts: readonly Host[]): void {
         {},
         el("b", {}, host.name),
         ` ${host.why}`,
-        host.proof && proofOf(host.proof, host.name, open.has(host.name)),
+        host.proof && renderProof(host.proof, host.name, open.has(host.name)),
       ),
     ),
   );
-  const rest = rows.slice(reasonsOpen);
-  const folded =
+  const rest = rows.slice(visibleReasonsMax);
+  const collapsed =
     rest.length === 0
       ? []
       : [
@@ -91,28 +96,28 @@ function showReasons(hosts: readonly Host[]): void {
             ),
           ),
         ];
-  list.replaceChildren(...rows.slice(0, reasonsOpen), ...folded);
+  list.replaceChildren(...rows.slice(0, visibleReasonsMax), ...collapsed);
 }
 
-function proofOf({ kind, bytes, url }: Proof, name: string, isOpen: boolean): HTMLElement {
+function renderProof({ kind, bytes, url }: Proof, name: string, isOpen: boolean): HTMLElement {
   return el(
     "details",
     { "data-of": name, ...(isOpen ? { open: "" } : {}) },
-    el("summary", {}, "Proven: this page judged the proof itself"),
+    el("summary", {}, "Proven: this page verified the evidence"),
     el(
       "p",
       { class: "small" },
       `${kind}, ${bytes.toLocaleString("en")} bytes that only ${name} can have signed. `,
-      el("a", { href: url, download: `${name}.evidence` }, "Save the proof"),
-      ", and check it: ",
+      el("a", { href: url, download: `${name}.evidence` }, "Save the evidence"),
+      " and verify it with: ",
       el("kbd", {}, `smalti evidence verify ${name}.evidence`),
     ),
   );
 }
 
-function worstOf(hosts: readonly Host[]): Shape {
+function worstState(hosts: readonly Host[]): Shape {
   const order: readonly Shape[] = ["wrong", "silent", "late", "open"];
-  return order.find((is) => hosts.some((host) => host.is === is)) ?? "right";
+  return order.find((state) => hosts.some((host) => host.is === state)) ?? "right";
 }
 
 const icons: Readonly<Record<Shape, readonly [color: string, path: string]>> = {
@@ -124,8 +129,8 @@ const icons: Readonly<Record<Shape, readonly [color: string, path: string]>> = {
 };
 
 /** Shows the worst tile in the browser's tab. */
-function showIcon(is: Shape): void {
-  const [color, path] = icons[is];
-  const drawn = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><path fill="#${color}" fill-rule="evenodd" d="${path}"/></svg>`;
-  find<HTMLLinkElement>("link[rel=icon]").href = `data:image/svg+xml,${encodeURIComponent(drawn)}`;
+function showIcon(state: Shape): void {
+  const [color, path] = icons[state];
+  const svg = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><path fill="#${color}" fill-rule="evenodd" d="${path}"/></svg>`;
+  find<HTMLLinkElement>("link[rel=icon]").href = `data:image/svg+xml,${encodeURIComponent(svg)}`;
 }

@@ -1,6 +1,6 @@
 import type { Host, View } from "./view.ts";
 
-/** An answer in words, and what to do next. */
+/** The console's summary of the network, and what to do next. */
 export interface Answer {
   readonly title: string;
   readonly text: string;
@@ -11,22 +11,23 @@ export interface Answer {
 
 const words = ["no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
 
-/** A small number as a word. */
+/** Spells out a small number. */
 export const numberWord = (n: number): string => words[n] ?? n.toLocaleString("en");
 
-export function counted(n: number, one: string, many = `${one}s`): string {
-  return `${numberWord(n)} ${n === 1 ? one : many}`;
+export function counted(n: number, singular: string, plural = `${singular}s`): string {
+  return `${numberWord(n)} ${n === 1 ? singular : plural}`;
 }
 
 /** Joins names: `a, b and c`. */
-export function listed(names: readonly string[], last = "and"): string {
-  if (names.length > 6) return `${names.slice(0, 5).join(", ")} ${last} ${names.length - 5} others`;
+export function listed(names: readonly string[], conjunction = "and"): string {
+  if (names.length > 6)
+    return `${names.slice(0, 5).join(", ")} ${conjunction} ${names.length - 5} others`;
   return names.length < 2
     ? names.join("")
-    : `${names.slice(0, -1).join(", ")} ${last} ${names.at(-1)}`;
+    : `${names.slice(0, -1).join(", ")} ${conjunction} ${names.at(-1)}`;
 }
 
-const capital = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+const capitalise = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** How long ago something was, in the largest unit that fits. */
 function agoText(ms: number): string {
@@ -45,93 +46,99 @@ function agoText(ms: number): string {
 
 const namesOf = (hosts: readonly Host[]): readonly string[] => hosts.map(({ name }) => name);
 
-/** Answers whether the hosts agree. The first case that fits counts. */
+/** Summarises whether the hosts agree. The first matching case wins. */
 export function answerOf(view: View, nowMs: number): Answer {
   const { hosts, newest, isFork, trust } = view;
   const { quorum, faults } = trust.network;
   const writers = hosts.filter(({ isWriter }) => isWriter);
-  const liars = hosts.filter(({ is }) => is === "wrong");
+  const faultyHosts = hosts.filter(({ is: state }) => state === "wrong");
   if (!view.isDone)
     return {
-      title: `Asking ${counted(hosts.length, "host")}…`,
-      text: "Each tile fills when its answer is verified.",
+      title: `Querying ${counted(hosts.length, "host")}…`,
+      text: "Each tile fills in once that host's response is verified.",
     };
-  if (hosts.every(({ is }) => is === "silent" || is === "open"))
+  if (hosts.every(({ is: state }) => state === "silent" || state === "open"))
     return {
       title: "This page cannot tell.",
-      text: `None of ${counted(hosts.length, "host")} answers this browser. That says nothing about them.`,
-      next: "Check your connection, and reload. Or open this page at another mirror.",
+      text: `None of ${counted(hosts.length, "host")} responded to this browser. They may still be working.`,
+      next: "Check your connection and reload, or open this page on another mirror.",
     };
   if (isFork)
     return {
       title: "No. Stop relying on new files.",
-      text: `There are two newest states, each signed by ${quorum} of ${writers.length} writers. More than ${counted(faults.f, "writer")} must have signed both.`,
-      next: "Keep the proofs, and ask the administrators.",
+      text: `The log has forked: there are two conflicting histories, each signed by ${quorum} of ${writers.length} writers. More than ${counted(faults.f, "writer")} must have signed both.`,
+      next: "Save the evidence and contact the administrators.",
     };
   if (newest === undefined && !view.isEmpty)
     return {
       title: "This page cannot tell.",
-      text: "No host shows a state that this page can verify.",
+      text: "No host returned a state that this page can verify.",
     };
   if (newest === undefined || newest.height === 0)
     return {
       title: "Nothing is published yet.",
-      text: "The hosts that answer agree on that.",
+      text: "The hosts that responded agree on that.",
       next: "To publish a directory:",
       command: "smalti publish DIR NAME",
     };
-  return { ...aboutWriters(view, liars), ...signedBy(view, nowMs) };
+  return { ...describeWriters(view, faultyHosts), ...describeConfirmation(view, nowMs) };
 }
 
-/** Whether enough writers take part for something new, and what to do about the others. */
-function aboutWriters({ hosts, trust }: View, liars: readonly Host[]): Omit<Answer, "text"> {
+/** Whether enough writers are working to accept updates, and what to do about the others. */
+function describeWriters(
+  { hosts, trust }: View,
+  faultyHosts: readonly Host[],
+): Omit<Answer, "text"> {
   const { quorum } = trust.network;
   const writers = hosts.filter(({ isWriter }) => isWriter);
-  const away = writers.filter(({ is }) => is !== "right" && is !== "wrong");
-  const lying = writers.filter(({ is }) => is === "wrong");
-  const good = writers.length - away.length - lying.length;
-  const isOneEnough = good + lying.length + 1 >= quorum && good + 1 >= quorum;
-  const start =
-    away.length === 0
+  const unavailable = writers.filter(({ is: state }) => state !== "right" && state !== "wrong");
+  const faulty = writers.filter(({ is: state }) => state === "wrong");
+  const healthy = writers.length - unavailable.length - faulty.length;
+  const isOneEnough = healthy + faulty.length + 1 >= quorum && healthy + 1 >= quorum;
+  const restart =
+    unavailable.length === 0
       ? {}
-      : { next: `Start ${listed(namesOf(away), isOneEnough ? "or" : "and")} again.` };
-  if (good + lying.length < quorum) return { title: "Yes, but nothing new is accepted.", ...start };
-  if (good < quorum)
-    return { title: `Yes, but new files need ${listed(namesOf(lying))}.`, ...start };
+      : { next: `Restart ${listed(namesOf(unavailable), isOneEnough ? "or" : "and")}.` };
+  if (healthy + faulty.length < quorum)
+    return { title: "Yes, but no updates can be published.", ...restart };
+  if (healthy < quorum)
+    return { title: `Yes, but publishing depends on ${listed(namesOf(faulty))}.`, ...restart };
   const replace =
-    lying.length === 0
-      ? start
+    faulty.length === 0
+      ? restart
       : {
-          next: `Replace ${listed(namesOf(lying))} by another host:`,
-          command: `smalti member replace ${lying[0]?.name} REQUEST`,
+          next: `Replace ${listed(namesOf(faulty))} with another host:`,
+          command: `smalti member replace ${faulty[0]?.name} REQUEST`,
         };
-  if (liars.length > 0)
-    return { title: `Yes, although ${listed(namesOf(liars))} lied.`, ...replace };
-  const others = hosts.filter(({ is }) => is !== "right");
+  if (faultyHosts.length > 0)
+    return { title: `Yes, although ${listed(namesOf(faultyHosts))} lied.`, ...replace };
+  const others = hosts.filter(({ is: state }) => state !== "right");
   return others.length > 0
-    ? { title: `Yes, all but ${listed(namesOf(others))}.`, ...start }
+    ? { title: `Yes, all but ${listed(namesOf(others))}.`, ...restart }
     : { title: `Yes, all ${counted(hosts.length, "host")}.` };
 }
 
-/** Who vouches for the newest state, and how many more writers may fail. */
-function signedBy({ hosts, newest, trust }: View, nowMs: number): Pick<Answer, "text"> {
+/** Who confirmed the newest height, and how many more writers may fail. */
+function describeConfirmation({ hosts, newest, trust }: View, nowMs: number): Pick<Answer, "text"> {
   const { quorum, faults } = trust.network;
   const writers = hosts.filter(({ isWriter }) => isWriter);
-  const out = writers.filter(({ is }) => is !== "right");
+  const failed = writers.filter(({ is: state }) => state !== "right");
   const signers = (newest?.signers ?? []).map((name) => name.split("/").at(-1) ?? name);
-  const by = signers.length > 6 ? `${signers.length} writers` : listed(signers);
+  const signerText = signers.length > 6 ? `${signers.length} writers` : listed(signers);
   const ago = agoText(nowMs - (newest?.leaseS ?? 0) * 1000);
-  const state = `State ${newest?.height}, confirmed ${ago} by ${by}.`;
-  if (writers.length - out.length < quorum)
+  const confirmation = `Height ${newest?.height}, confirmed ${ago} by ${signerText}.`;
+  if (writers.length - failed.length < quorum)
     return {
-      text: `${state} It stays right, and readers serve it. To accept more, ${quorum} of ${writers.length} writers must take part, and ${writers.length - out.length} surely do.`,
+      text: `${confirmation} It remains valid, and readers keep serving it. Publishing needs ${quorum} of ${writers.length} writers, and only ${writers.length - failed.length} can be confirmed to work.`,
     };
-  const all = faults.f + faults.c;
-  const how = faults.c === 0 ? "fail or lie" : "fail";
-  const end = faults.c > 0 && faults.f === 0 ? ", and none may lie" : "";
-  const may = `${capital(numberWord(all))} of the ${numberWord(writers.length)} writers may ${how}`;
-  if (out.length === 0) return { text: `${state} ${may} without harm${end}.` };
-  const left = all - out.length;
-  const more = left > 0 ? `${counted(left, "more", "more")} may` : "no other may";
-  return { text: `${state} ${may}. ${listed(namesOf(out))} did, so ${more}${end}.` };
+  const tolerated = faults.f + faults.c;
+  const failureKind = faults.c === 0 ? "fail or lie" : "fail";
+  const suffix = faults.c > 0 && faults.f === 0 ? ", and none may lie" : "";
+  const tolerance = `${capitalise(numberWord(tolerated))} of the ${numberWord(writers.length)} writers may ${failureKind}`;
+  if (failed.length === 0) return { text: `${confirmation} ${tolerance} without harm${suffix}.` };
+  const remaining = tolerated - failed.length;
+  const more = remaining > 0 ? `${counted(remaining, "more", "more")} may` : "no other may";
+  return {
+    text: `${confirmation} ${tolerance}. ${listed(namesOf(failed))} did, so ${more}${suffix}.`,
+  };
 }

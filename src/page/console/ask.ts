@@ -1,11 +1,11 @@
-/** Longest wait for an answer, milliseconds. */
+/** Timeout of a request, milliseconds. */
 const timeoutMs = 5000;
-/** Longest answer that is read, and longest text, bytes. */
+/** Size limits of a binary response and of a text response, bytes. */
 const [bytesMax, textMax] = [8 * 1024 * 1024, 2 * 1024 * 1024];
 
-/** A host answered, but not with what was asked for. */
+/** A host responded with an error, or with something other than what was requested. */
 export class Refusal extends Error {
-  override readonly name = "Refusal";
+  override readonly name = "ResponseError";
   readonly status: number;
 
   constructor(url: string, status: number) {
@@ -14,45 +14,45 @@ export class Refusal extends Error {
   }
 }
 
-/** Asks a host. Its address may come from somebody else, so nothing about the user goes there. */
+/** Requests a URL. An untrusted host may have supplied it, so the request carries no credentials and no referrer. */
 export async function ask(
   url: string,
   waitMs: number = timeoutMs,
-  most: number = bytesMax,
+  sizeMax: number = bytesMax,
 ): Promise<Uint8Array> {
-  const answer = await fetch(url, {
+  const response = await fetch(url, {
     credentials: "omit",
     referrerPolicy: "no-referrer",
     redirect: "error",
     cache: "no-store",
     signal: AbortSignal.timeout(waitMs),
   });
-  if (!answer.ok) throw new Refusal(url, answer.status);
+  if (!response.ok) throw new Refusal(url, response.status);
   const pieces: Uint8Array[] = [];
   let length = 0;
-  const reader = answer.body?.getReader();
+  const reader = response.body?.getReader();
   for (let next = await reader?.read(); next?.value !== undefined; next = await reader?.read()) {
     length += next.value.length;
-    if (length > most) {
+    if (length > sizeMax) {
       await reader?.cancel();
       throw new Refusal(url, 413);
     }
     pieces.push(next.value);
   }
-  const all = new Uint8Array(length);
-  let at = 0;
+  const body = new Uint8Array(length);
+  let offset = 0;
   for (const piece of pieces) {
-    all.set(piece, at);
-    at += piece.length;
+    body.set(piece, offset);
+    offset += piece.length;
   }
-  return all;
+  return body;
 }
 
 export async function askText(url: string, waitMs?: number): Promise<string> {
   return new TextDecoder().decode(await ask(url, waitMs, textMax));
 }
 
-/** JSON of a stranger: every field may have any type. */
+/** Untrusted JSON: every field may have any type. */
 export type Json = Readonly<Record<string, unknown>>;
 
 export const isJson = (value: unknown): value is Json =>
@@ -63,10 +63,10 @@ export async function askJson(url: string, waitMs?: number): Promise<Json> {
   return isJson(value) ? value : {};
 }
 
-/** Rows of one list that count. */
+/** The number of rows that are read from one list. */
 const rowsMax = 4096;
 
-/** The rows of a list in JSON of a stranger. */
+/** Returns the rows of a list in untrusted JSON. */
 export function rowsIn(json: Json, field: string): readonly Json[] {
   const value = json[field];
   return Array.isArray(value) ? value.slice(0, rowsMax).filter(isJson) : [];
@@ -77,27 +77,29 @@ export const textIn = (json: Json, field: string): string | undefined => {
   return typeof value === "string" ? value : undefined;
 };
 
-/** Time that others still have once one has answered, milliseconds. */
+/** Time that the other requests still get after the first response, milliseconds. */
 const graceMs = 700;
 
-/** Returns the answers that arrive soon after the first one. Those that hang delay nobody. */
-export async function promptly<T>(asked: readonly Promise<T>[]): Promise<readonly T[]> {
-  const answers: T[] = [];
-  const all = asked.map((one) => one.then((answer) => void answers.push(answer)));
-  const first = Promise.any(asked).then(() => new Promise((done) => setTimeout(done, graceMs)));
-  await Promise.race([Promise.allSettled(all), first]).catch(() => undefined);
-  return [...answers];
+/** Returns the responses that arrive soon after the first one, so that a hanging request causes no delay. */
+export async function promptly<T>(requests: readonly Promise<T>[]): Promise<readonly T[]> {
+  const responses: T[] = [];
+  const collected = requests.map((request) =>
+    request.then((response) => void responses.push(response)),
+  );
+  const first = Promise.any(requests).then(() => new Promise((done) => setTimeout(done, graceMs)));
+  await Promise.race([Promise.allSettled(collected), first]).catch(() => undefined);
+  return [...responses];
 }
 
-/** Works on some items at a time. Failures are the caller's to catch. */
+/** Runs `work` for every item, at most `limit` at a time. `work` must catch its own errors. */
 export async function inTurn<T>(
   items: readonly T[],
-  atOnce: number,
+  limit: number,
   work: (item: T) => Promise<void>,
 ): Promise<void> {
   const waiting = [...items];
-  const next = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     for (let item = waiting.shift(); item !== undefined; item = waiting.shift()) await work(item);
   };
-  await Promise.all(Array.from({ length: atOnce }, next));
+  await Promise.all(Array.from({ length: limit }, worker));
 }

@@ -2,23 +2,25 @@ import type { VerifiedHead } from "../../core/proof/index.ts";
 import type { Json } from "./ask.ts";
 import type { Proof } from "./view.ts";
 
-/** A host and what it said. */
+/** A host, and what it responded. */
 export interface Asked {
   readonly url: string;
   readonly isWriter: boolean;
-  /** A reader names its own key. Whoever told of the reader could name that of a liar. */
+  /**
+   * A reader reports its own key. The host that listed the reader could otherwise give it the key of a convicted host.
+   */
   key: string | undefined;
   isAsked?: true;
   name: string;
-  /** Set once it answered. */
+  /** Set once it has responded. */
   status?: Json;
   head?: VerifiedHead;
   /** Why its newest state does not verify. */
   fault?: string;
-  /** Why nothing is known of its newest state: it says that there is none, it gave no answer, or is in another epoch. */
+  /** Why its newest state is unknown: it reports that there is none, it did not respond, or it is in another epoch. */
   lacks?: "state" | "answer" | "epoch";
   proof?: Proof;
-  /** A published file that it sent with other bytes. */
+  /** The path of a published file for which it sent wrong bytes. */
   changed?: string;
 }
 

@@ -1,9 +1,9 @@
 import { InvariantError, unseen } from "../../core/base/index.ts";
 
-const unseenOnly = new RegExp(`(?![\\n\\t])(?:${unseen})`, "gu");
+const invisibleCharacters = new RegExp(`(?![\\n\\t])(?:${unseen})`, "gu");
 
-/** What others wrote, without characters that would hide or turn the rest. */
-const plain = (text: string): string => text.replace(unseenOnly, "\ufffd");
+/** Replaces invisible and bidirectional control characters in untrusted text. */
+const sanitise = (text: string): string => text.replace(invisibleCharacters, "\ufffd");
 
 type Child = Node | string | undefined;
 
@@ -13,29 +13,30 @@ export function el<K extends keyof HTMLElementTagNameMap>(
   attributes: Readonly<Record<string, string>> = {},
   ...children: readonly Child[]
 ): HTMLElementTagNameMap[K] {
-  const made = document.createElement(tag);
-  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, plain(value));
-  made.append(
-    ...children.flatMap((child) => (typeof child === "string" ? plain(child) : (child ?? []))),
+  const element = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes))
+    element.setAttribute(name, sanitise(value));
+  element.append(
+    ...children.flatMap((child) => (typeof child === "string" ? sanitise(child) : (child ?? []))),
   );
-  return made;
+  return element;
 }
 
-/** Creates an element of a drawing. */
+/** Creates an SVG element. */
 export function shape(
   tag: string,
   attributes: Readonly<Record<string, string | number>>,
   text?: string,
 ): SVGElement {
-  const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
-  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, String(value));
-  if (text !== undefined) made.textContent = plain(text);
-  return made;
+  const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
+  if (text !== undefined) element.textContent = sanitise(text);
+  return element;
 }
 
-/** One tile; a word always stands beside it. */
-export const tile = (is: string): HTMLElement =>
-  el("i", { class: `tile ${is}`, "aria-hidden": "true" });
+/** Creates a status tile. It is decorative: a text label always accompanies it. */
+export const tile = (state: string): HTMLElement =>
+  el("i", { class: `tile ${state}`, "aria-hidden": "true" });
 
 export function find<T extends Element = HTMLElement>(selector: string): T {
   const found = document.querySelector<T>(selector);
@@ -43,8 +44,8 @@ export function find<T extends Element = HTMLElement>(selector: string): T {
   return found;
 }
 
-/** Changes text only if it is another one, so that screen readers repeat nothing. */
+/** Sets the text only if it differs, so that screen readers do not repeat it. */
 export function say(element: Element, text: string): void {
-  const now = plain(text);
-  if (element.textContent !== now) element.textContent = now;
+  const sanitised = sanitise(text);
+  if (element.textContent !== sanitised) element.textContent = sanitised;
 }

@@ -13,10 +13,10 @@ interface Slot {
 }
 
 /** Width of a round in the band of all rounds. */
-const widthIn = (svg: Element, { rounds }: Votes): number =>
+const roundWidth = (svg: Element, { rounds }: Votes): number =>
   svg.clientWidth / Math.max(16, rounds.length);
 
-/** Draws a writer's part of a round: a whole tile, or a broken one if it signed two blocks. */
+/** Draws a writer's slot in a round: a whole tile, or a broken one if it signed two blocks (equivocation). */
 function drawSlot(slot: Slot, votes: Votes, { x, y, size }: Point & { size: number }): Element[] {
   const blocks = votes.graph.atSlot(slot.round, slot.author as Author);
   const half = size / 2;
@@ -31,54 +31,57 @@ function drawSlot(slot: Slot, votes: Votes, { x, y, size }: Point & { size: numb
     );
   }
   const decision = votes.decisions.find(
-    (one) => one.slot.round === slot.round && one.slot.author === slot.author,
+    (candidate) => candidate.slot.round === slot.round && candidate.slot.author === slot.author,
   );
-  const is = decision === undefined ? "yet" : decision.kind === "commit" ? "yes" : "no";
-  const inset = is === "no" ? 0.75 : 0;
+  const className = decision === undefined ? "yet" : decision.kind === "commit" ? "yes" : "no";
+  const inset = className === "no" ? 0.75 : 0;
   const side = Math.max(1, size - 2 * inset);
   const [left, top] = [x - half + inset, y - half + inset];
-  return [shape("rect", { class: is, x: left, y: top, width: side, height: side })];
+  return [shape("rect", { class: className, x: left, y: top, width: side, height: side })];
 }
 
 /** Draws the newest rounds as a band. */
-export function drawAll(svg: SVGElement, votes: Votes, now: Decision): void {
-  const width = widthIn(svg, votes);
+export function drawAll(svg: SVGElement, votes: Votes, selected: Decision): void {
+  const width = roundWidth(svg, votes);
   const size = width - Math.max(1, width / 12);
   const { n } = votes.setting.rule;
   const [first = 1] = votes.rounds;
-  const place = ({ round, author }: Slot): Point => ({
+  const position = ({ round, author }: Slot): Point => ({
     x: (round - first + 0.5) * width,
     y: labelsHeight + (author + 0.5) * width,
   });
   const tiles = votes.rounds.flatMap((round) =>
     Array.from({ length: n }, (_, author) =>
-      drawSlot({ round, author }, votes, { ...place({ round, author }), size }),
+      drawSlot({ round, author }, votes, { ...position({ round, author }), size }),
     ).flat(),
   );
-  const { x, y } = place(now.slot);
+  const { x, y } = position(selected.slot);
   const side = size + 2;
   const ring = { class: "ring", x: x - side / 2, y: y - side / 2, width: side, height: side };
   svg.setAttribute("height", String(labelsHeight + n * width + 2));
   svg.replaceChildren(
-    ...labelsOf(votes, place),
+    ...drawLabels(votes, position),
     ...tiles,
-    ...(now.slot.round < first ? [] : [shape("rect", ring)]),
+    ...(selected.slot.round < first ? [] : [shape("rect", ring)]),
   );
 }
 
-/** Height of the line above the band, and least distance of two texts in it. */
-const [labelsHeight, labelsApart] = [18, 64];
+/** Height of the label row above the band, and minimum distance between two labels. */
+const [labelsHeight, labelSpacing] = [18, 64];
 
-/** Says above the band where states were published. */
-function labelsOf({ commits, states, rounds }: Votes, place: (slot: Slot) => Point): Element[] {
-  let last = -labelsApart;
+/** Labels the rounds in which heights were published. */
+function drawLabels(
+  { commits, states, rounds }: Votes,
+  position: (slot: Slot) => Point,
+): Element[] {
+  let last = -labelSpacing;
   return [...commits.values()].flatMap(({ index, leader }) => {
     const [height] = states.get(index)?.split(",") ?? [];
-    const { x } = place({ round: leader.round, author: 0 });
-    if (height === undefined || leader.round < (rounds[0] ?? 0) || x < last + labelsApart)
+    const { x } = position({ round: leader.round, author: 0 });
+    if (height === undefined || leader.round < (rounds[0] ?? 0) || x < last + labelSpacing)
       return [];
     last = x;
-    return [shape("text", { x, y: 12, "text-anchor": "middle" }, `state ${height}`)];
+    return [shape("text", { x, y: 12, "text-anchor": "middle" }, `height ${height}`)];
   });
 }
 
@@ -86,7 +89,7 @@ function labelsOf({ commits, states, rounds }: Votes, place: (slot: Slot) => Poi
 export function roundAt(event: MouseEvent, votes: Votes): Slot {
   const svg = event.currentTarget as Element;
   const box = svg.getBoundingClientRect();
-  const width = widthIn(svg, votes);
+  const width = roundWidth(svg, votes);
   return {
     round: (votes.rounds[0] ?? 1) + Math.floor((event.clientX - box.left) / width),
     author: Math.floor((event.clientY - box.top - labelsHeight) / width),
@@ -96,71 +99,73 @@ export function roundAt(event: MouseEvent, votes: Votes): Slot {
 /** Draws a decision and the rounds after it, with the votes that decided. */
 export function drawNear(
   svg: SVGElement,
-  of: {
+  options: {
     readonly votes: Votes;
     readonly now: Decision;
     readonly names: readonly string[];
     readonly title: string;
   },
 ): void {
-  const { votes, now, names, title } = of;
+  const { votes, now: selected, names, title } = options;
   const [left, top, height, size] = [40, 40, 44, 24];
   const columns = Math.max(3, Math.min(6, Math.floor((svg.clientWidth - left) / 84)));
   const width = (svg.clientWidth - left) / columns;
-  const first = Math.max(votes.rounds[0] ?? 1, now.slot.round - 1);
-  const place = ({ round, author }: Slot): Point => ({
+  const first = Math.max(votes.rounds[0] ?? 1, selected.slot.round - 1);
+  const position = ({ round, author }: Slot): Point => ({
     x: left + (round - first + 0.5) * width,
     y: top + author * height,
   });
-  const shown = Array.from({ length: columns }, (_, i) => first + i);
-  const lines = shown.slice(1).flatMap((round) => linesOf(round, votes, now));
-  const drawn = lines
+  const rounds = Array.from({ length: columns }, (_, i) => first + i);
+  const lines = rounds.slice(1).flatMap((round) => edgesOfRound(round, votes, selected));
+  const edges = lines
     .sort((a, b) => a.rank - b.rank)
     .map(({ from, to, rank }) => {
-      const [a, b] = [place(from), place(to)];
+      const [a, b] = [position(from), position(to)];
       const kind = ["ref", "seen", "vote"][rank] ?? "ref";
       return shape("line", { class: kind, x1: a.x, y1: a.y, x2: b.x, y2: b.y });
     });
   const labels = names.map((name, author) =>
     shape(
       "text",
-      { x: 0, y: top + author * height + 4, class: author === now.slot.author ? "now" : "" },
+      { x: 0, y: top + author * height + 4, class: author === selected.slot.author ? "now" : "" },
       name,
     ),
   );
-  const heads = shown.map((round, i) =>
+  const roundLabels = rounds.map((round, i) =>
     shape(
       "text",
       {
-        ...{ x: place({ round, author: 0 }).x, y: 13, "text-anchor": "middle" },
-        class: round === now.slot.round ? "now" : "",
+        x: position({ round, author: 0 }).x,
+        y: 13,
+        "text-anchor": "middle",
+        class: round === selected.slot.round ? "now" : "",
       },
       i === 0 ? `round ${round}` : String(round),
     ),
   );
-  const tiles = shown.flatMap((round) =>
+  const tiles = rounds.flatMap((round) =>
     names.flatMap((_, author) =>
-      drawSlot({ round, author }, votes, { ...place({ round, author }), size }),
+      drawSlot({ round, author }, votes, { ...position({ round, author }), size }),
     ),
   );
-  const { x, y } = place(now.slot);
+  const { x, y } = position(selected.slot);
   const ring = shape("rect", { class: "ring", x: x - 17, y: y - 17, width: 34, height: 34 });
   svg.setAttribute("height", String(top + names.length * height));
   svg.setAttribute("aria-label", title);
-  svg.replaceChildren(...drawn, ...labels, ...heads, ...tiles, ring);
+  svg.replaceChildren(...edges, ...labels, ...roundLabels, ...tiles, ring);
 }
 
-interface Line {
+interface Edge {
   readonly from: Slot;
   readonly to: Slot;
-  /** 2: a vote for the block in question; 1: a block that builds on such a vote; 0: any other reference. */
+  /** 2: a vote for the selected block; 1: a block that builds on such a vote; 0: any other reference. */
   readonly rank: number;
 }
 
-function linesOf(round: number, { graph }: Votes, now: Decision): readonly Line[] {
-  const isAbout = ({ ref }: Vertex): boolean =>
-    ref.round === now.slot.round && ref.author === now.slot.author;
-  const subjects = graph.atSlot(now.slot.round, now.slot.author);
+function edgesOfRound(round: number, { graph }: Votes, selected: Decision): readonly Edge[] {
+  const isSelected = ({ ref }: Vertex): boolean =>
+    ref.round === selected.slot.round && ref.author === selected.slot.author;
+  const subjects = graph.atSlot(selected.slot.round, selected.slot.author);
   const isVote = (block: Vertex): boolean => subjects.some(({ key }) => block.votes.has(key));
   return graph.atRound(round).flatMap((block) =>
     graph
@@ -169,7 +174,7 @@ function linesOf(round: number, { graph }: Votes, now: Decision): readonly Line[
       .map((parent) => ({
         from: block.ref,
         to: parent.ref,
-        rank: isAbout(parent) ? 2 : round === now.slot.round + 2 && isVote(parent) ? 1 : 0,
+        rank: isSelected(parent) ? 2 : round === selected.slot.round + 2 && isVote(parent) ? 1 : 0,
       })),
   );
 }

@@ -2,7 +2,7 @@ import { checkConsistency, type Trust } from "../../core/proof/index.ts";
 import { askText } from "./ask.ts";
 import type { Asked } from "./asked.ts";
 
-/** Whether two certified logs contradict each other: one size with two roots, or an older log that is no prefix. */
+/** Whether two certified logs contradict each other: one size with two roots, or an older log that is not a prefix. */
 export async function areForked(hosts: readonly Asked[], trust: Trust): Promise<boolean> {
   const roots = new Map<number, string>();
   for (const { head } of hosts) {
@@ -13,30 +13,31 @@ export async function areForked(hosts: readonly Asked[], trust: Trust): Promise<
   }
   const sizes = [...roots.keys()].sort((a, b) => b - a);
   const [newest = 0, ...older] = sizes;
-  const teller = hosts.find(({ head }) => head?.logSize === newest);
+  const source = hosts.find(({ head }) => head?.logSize === newest);
   for (const size of older.slice(0, 8)) {
-    const asked = { size, root: roots.get(size) ?? "" };
+    const from = { size, root: roots.get(size) ?? "" };
     const to = { size: newest, root: roots.get(newest) ?? "" };
-    if (teller !== undefined && (await isOtherLog(teller.url, trust, [asked, to]))) return true;
+    if (source !== undefined && (await provesDifferentPrefix(source.url, trust, [from, to])))
+      return true;
   }
   return false;
 }
 
-interface Point {
+interface LogHead {
   readonly size: number;
   readonly root: string;
 }
 
-/** Whether a host proves that the newest log begins with another one of this size. */
-async function isOtherLog(
+/** Whether a host proves that the newest log has a prefix of this size with a different root. */
+async function provesDifferentPrefix(
   host: string,
   trust: Trust,
-  [older, newer]: readonly [Point, Point],
+  [older, newer]: readonly [LogHead, LogHead],
 ): Promise<boolean> {
   const url = `${host}/.smalti/consistency/${older.size}?to=${newer.size}`;
   const proof = checkConsistency(trust, await askText(url).catch(() => ""));
   if (!proof.ok) return false;
   const [from, to] = [proof.value.older.checkpoint, proof.value.newer.checkpoint];
-  const isAsked = from.size === older.size && to.size === newer.size;
-  return isAsked && to.root.join() === newer.root && from.root.join() !== older.root;
+  const matchesRequest = from.size === older.size && to.size === newer.size;
+  return matchesRequest && to.root.join() === newer.root && from.root.join() !== older.root;
 }

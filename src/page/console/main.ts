@@ -1,4 +1,12 @@
-// The console: a page that asks all hosts of a network and verifies their answers itself.
+/**
+ * The console: a browser page that queries all hosts of a network and verifies their responses itself.
+ *
+ * This file is the entry point and the refresh loop. Read `hosts.ts` next: it builds the `NetworkView` (`view.ts`).
+ * Each section of `page.html` has one file: `agreement.ts` (its text is in `summary.ts`), `file-check.ts`, and
+ * `order.ts` (`votes.ts` recounts the votes, `drawing.ts` draws the DAG). `scripts/console.mjs` bundles everything into
+ * one HTML file.
+ */
+
 import type { Trust } from "../../core/proof/index.ts";
 import { showAgreement } from "./agree.ts";
 import { find, say } from "./dom.ts";
@@ -9,12 +17,12 @@ import { showOrder, startOrder } from "./order.ts";
 import type { View } from "./view.ts";
 import { Watch } from "./watch.ts";
 
-/** Time between two looks while somebody sees the page, with news and without, milliseconds. */
-const [soonMs, againMs] = [1000, 30_000];
+/** Minimum and maximum interval between two refreshes while the page is visible, milliseconds. */
+const [refreshMinMs, refreshMaxMs] = [1000, 30_000];
 const watch = new Watch();
 
-/** The hosts to begin with: those in the address, after `#from=`, or else the one that sent this page. */
-function homesOf(): readonly string[] {
+/** The seed hosts: those after `#from=` in the address, or else the host that served this page. */
+function seedHosts(): readonly string[] {
   const [, from = ""] = /^#from=(.+)$/.exec(decodeURIComponent(location.hash)) ?? [];
   const named = from.split(",").filter((url) => /^https?:\/\//.test(url));
   return named.length > 0 || !location.protocol.startsWith("http") ? named : [location.origin];
@@ -23,10 +31,12 @@ function homesOf(): readonly string[] {
 let view: View | undefined;
 let trust: Trust | undefined;
 
-/** Links of the page lead to a host that answers, also if the page comes from somewhere else. */
+/** Points the page's links to a host that responds, even if the page was loaded from elsewhere. */
 function pointLinks({ hosts }: View): void {
-  const isHere = hosts.some(({ url }) => url === location.origin);
-  const base = isHere ? location.origin : hosts.find(({ is }) => is === "right")?.url;
+  const isServedByHost = hosts.some(({ url }) => url === location.origin);
+  const base = isServedByHost
+    ? location.origin
+    : hosts.find(({ is: state }) => state === "right")?.url;
   if (base === undefined) return;
   for (const link of document.querySelectorAll<HTMLAnchorElement>("a[data-at]"))
     link.href = `${base}${link.dataset["at"]}`;
@@ -39,39 +49,44 @@ function show(next: View): void {
   const { group } = next.trust.network;
   say(find("#network"), group.slice(0, 16));
   say(find("#genesis"), group.match(/.{16}/g)?.join(" ") ?? group);
-  const asked = next.hosts.filter(({ is }) => is !== "silent" && is !== "open").length;
+  const responded = next.hosts.filter(
+    ({ is: state }) => state !== "silent" && state !== "open",
+  ).length;
   const time = new Date().toISOString().slice(11, 19);
-  say(find("#from"), `${asked} of ${next.hosts.length} hosts answered at ${time} UTC`);
+  say(find("#from"), `${responded} of ${next.hosts.length} hosts responded at ${time} UTC`);
 }
 
-async function look(): Promise<void> {
-  const homes = homesOf();
-  if (homes.length === 0) {
-    say(find("#agree .answer"), "Whom should this page ask?");
-    say(find("#agree .text"), "Add the address of any host of your network: #from=http://HOST");
+async function refresh(): Promise<void> {
+  const seeds = seedHosts();
+  if (seeds.length === 0) {
+    say(find("#agree .answer"), "Which network should this page check?");
+    say(
+      find("#agree .text"),
+      "Append the address of any host of your network to the URL: #from=http://HOST",
+    );
     return;
   }
   try {
-    trust ??= await networkFrom(homes);
+    trust ??= await networkFrom(seeds);
   } catch {
     say(find("#agree .answer"), "This page cannot tell.");
-    say(find("#agree .text"), `No answer from ${homes.join(" or ")}.`);
+    say(find("#agree .text"), `No response from ${seeds.join(" or ")}.`);
     return;
   }
-  // While somebody reads, tiles change only when all hosts were asked again.
+  // After the first load, tiles change only once all hosts have been queried again.
   const isFirst = view === undefined;
-  const found = await lookAt(trust, homes, (news) => isFirst && show(news));
-  show(found);
-  watch.follow(found.hosts, found.newest?.height ?? 0);
-  await showOrder(found);
+  const result = await lookAt(trust, seeds, (partial) => isFirst && show(partial));
+  show(result);
+  watch.follow(result.hosts, result.newest?.height ?? 0);
+  await showOrder(result);
 }
 
 async function run(): Promise<never> {
   for (;;) {
-    await look().catch((error: unknown) => say(find("#agree .text"), String(error)));
-    // Several hosts often have the same news, and one that lies could have some all the time.
-    await new Promise((done) => setTimeout(done, soonMs));
-    await watch.next(againMs);
+    await refresh().catch((error: unknown) => say(find("#agree .text"), String(error)));
+    // Several hosts often announce the same change, and a faulty one could announce changes all the time.
+    await new Promise((done) => setTimeout(done, refreshMinMs));
+    await watch.next(refreshMaxMs);
     if (!document.hidden) continue;
     watch.follow([], 0);
     await new Promise((done) =>

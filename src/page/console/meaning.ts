@@ -4,106 +4,123 @@ import { askJson, type Json, rowsIn, textIn } from "./ask.ts";
 import { type Asked, newestOf, shortUrl } from "./asked.ts";
 import type { Host } from "./view.ts";
 
-/** Checkpoints of silent hosts that are verified. */
-const metMax = 8;
+/** The number of unresponsive hosts whose checkpoints are verified. */
+const contactsMax = 8;
 
-type Found = Pick<Host, "is" | "word" | "why" | "proof">;
+type Assessment = Pick<Host, "is" | "word" | "why" | "proof">;
 
-/** What this page found out about a host. */
+/** Derives the state of a host from its responses. */
 export function hostOf(
-  one: Asked,
+  probe: Asked,
   { isDone, hosts }: { readonly isDone: boolean; readonly hosts: readonly Asked[] },
 ): Host {
-  const { url, isWriter } = one;
-  const found = lieOf(one) ?? gapOf(one, isDone) ?? placeOf(one, hosts, isDone);
-  return { name: nameOf(one, hosts), url, isWriter, ...found };
+  const { url, isWriter } = probe;
+  const assessment =
+    assessMisbehaviour(probe) ??
+    assessMissingState(probe, isDone) ??
+    assessLag(probe, hosts, isDone);
+  return { name: displayName(probe, hosts), url, isWriter, ...assessment };
 }
 
-function lieOf({ proof, changed, fault }: Asked): Found | undefined {
+function assessMisbehaviour({ proof, changed: alteredPath, fault }: Asked): Assessment | undefined {
   if (proof !== undefined) return { is: "wrong", word: "lied", why: `${proof.detail}.`, proof };
-  if (changed !== undefined)
-    return { is: "wrong", word: "lied", why: `sent this page a changed ${changed}.` };
+  if (alteredPath !== undefined)
+    return { is: "wrong", word: "lied", why: `sent this page an altered copy of ${alteredPath}.` };
   return fault === undefined
     ? undefined
-    : { is: "wrong", word: "not proven", why: `shows a state without proof: ${fault}.` };
+    : {
+        is: "wrong",
+        word: "unverified",
+        why: `returned a state that failed verification: ${fault}.`,
+      };
 }
 
 /** Why nothing is known of a host's newest state. */
-function gapOf({ status, lacks, isAsked }: Asked, isDone: boolean): Found | undefined {
+function assessMissingState(
+  { status, lacks, isAsked: isQueried }: Asked,
+  isDone: boolean,
+): Assessment | undefined {
   if (status === undefined)
-    return isDone && isAsked === true
-      ? { is: "silent", word: "silent", why: "does not answer this page." }
-      : { is: "open", word: isDone ? "not asked" : "asked", why: "" };
+    return isDone && isQueried === true
+      ? { is: "silent", word: "no response", why: "did not respond to this page." }
+      : { is: "open", word: isDone ? "not queried" : "querying", why: "" };
   if (lacks === "answer")
-    return { is: "silent", word: "no state", why: "shows this page no state now." };
-  const why = "is in an epoch to which no host led this page.";
-  return lacks === "epoch" ? { is: "open", word: "not judged", why } : undefined;
+    return {
+      is: "silent",
+      word: "no state",
+      why: "responded, but did not return its current state.",
+    };
+  const reason = "is in an epoch that this page could not verify.";
+  return lacks === "epoch" ? { is: "open", word: "not checked", why: reason } : undefined;
 }
 
-function placeOf({ head, status }: Asked, hosts: readonly Asked[], isDone: boolean): Found {
+function assessLag({ head, status }: Asked, hosts: readonly Asked[], isDone: boolean): Assessment {
   const behind = (newestOf(hosts)?.height ?? 0) - (head?.height ?? 0);
   if (behind <= 0 || !isDone) return { is: "right", word: "agrees", why: "" };
   const note = status && textIn(status, "note");
-  const why = `serves state ${head?.height ?? 0}.${note === undefined ? "" : ` It says: ${note}.`}`;
-  return { is: "late", word: `${behind} behind`, why };
+  const reason = `serves height ${head?.height ?? 0}.${note === undefined ? "" : ` It reports: ${note}.`}`;
+  return { is: "late", word: `${behind} behind`, why: reason };
 }
 
 /** A reader chooses its name. If others have it as well, the address tells them apart. */
-function nameOf({ name, url, isWriter }: Asked, hosts: readonly Asked[]): string {
+function displayName({ name, url, isWriter }: Asked, hosts: readonly Asked[]): string {
   const isShared = hosts.some((other) => other.url !== url && other.name === name);
   return isWriter || !isShared ? name : `${name} (${shortUrl(url)})`;
 }
 
-/** Since when which writer has heard nothing from a host, as the writers say. */
+/** Host → the writers that report it as unresponsive, and since when. */
 type Reasons = ReadonlyMap<string, readonly { readonly by: string; readonly sinceMs: number }[]>;
 
 export async function reasonsAt(hosts: readonly Asked[]): Promise<Reasons> {
-  const teller = hosts.find(({ isWriter, status }) => isWriter && status !== undefined);
-  const json = await askJson(`${teller?.url}/.smalti/opinions.json`).catch((): Json => ({}));
+  const source = hosts.find(({ isWriter, status }) => isWriter && status !== undefined);
+  const json = await askJson(`${source?.url}/.smalti/opinions.json`).catch((): Json => ({}));
   const reasons = new Map<string, { readonly by: string; readonly sinceMs: number }[]>();
   for (const row of [...rowsIn(json, "reasons"), ...rowsIn(json, "own")]) {
     const [by = "", about = "", opinion] = ["by", "about", "opinion"].map((f) => textIn(row, f));
     const sinceMs = Number(row["sinceMs"]);
     if ((opinion !== "dead" && opinion !== "suspected") || !(sinceMs > 0)) continue;
     const known = reasons.get(about) ?? [];
-    if (known.every((one) => one.by !== by)) reasons.set(about, [...known, { by, sinceMs }]);
+    if (known.every((report) => report.by !== by)) reasons.set(about, [...known, { by, sinceMs }]);
   }
   return reasons;
 }
 
 /**
- * The hosts that showed a writer a certified checkpoint in the last minute: if they do not answer this page, the way from
- * here may be the reason.
+ * Returns the unresponsive hosts that sent a certified checkpoint to a writer in the last minute. For these, the cause
+ * may be the network path from this browser.
  */
-export async function metAt(hosts: readonly Asked[], trust: Trust): Promise<Met> {
-  const teller = hosts.find(({ isWriter, status }) => isWriter && status !== undefined);
-  const json = await askJson(`${teller?.url}/.smalti/mirrors.json`).catch((): Json => ({}));
+export async function metAt(hosts: readonly Asked[], trust: Trust): Promise<RecentContacts> {
+  const source = hosts.find(({ isWriter, status }) => isWriter && status !== undefined);
+  const json = await askJson(`${source?.url}/.smalti/mirrors.json`).catch((): Json => ({}));
   const notes = new Map(
     rowsIn(json, "mirrors").map((row) => [textIn(row, "url"), textIn(row, "checkpoint")]),
   );
-  const silent = hosts.filter(({ status }) => status === undefined).slice(0, metMax);
-  const met = silent.filter(({ url }) => certifiedBy(trust, notes.get(url) ?? "").ok);
-  return { by: teller?.name ?? "", urls: met.map(({ url }) => url) };
+  const silent = hosts.filter(({ status }) => status === undefined).slice(0, contactsMax);
+  const contacts = silent.filter(({ url }) => certifiedBy(trust, notes.get(url) ?? "").ok);
+  return { by: source?.name ?? "", urls: contacts.map(({ url }) => url) };
 }
 
-interface Met {
+interface RecentContacts {
   readonly by: string;
   readonly urls: readonly string[];
 }
 
-/** Adds what the writers say of a silent host. */
-export function withReasons(host: Host, reasons: Reasons, met: Met): Host {
-  const by = reasons.get(host.name) ?? [];
+/** Adds what the writers report about an unresponsive host. */
+export function withReasons(host: Host, reasons: Reasons, contacts: RecentContacts): Host {
+  const reports = reasons.get(host.name) ?? [];
   if (host.is !== "silent") return host;
-  if (by.length === 0)
-    return met.urls.includes(host.url)
-      ? { ...host, why: `${host.why} It showed ${met.by} a certified log in the last minute.` }
+  if (reports.length === 0)
+    return contacts.urls.includes(host.url)
+      ? {
+          ...host,
+          why: `${host.why} It sent ${contacts.by} a certified checkpoint within the last minute.`,
+        }
       : host;
-  const since = timeText(Math.min(...by.map(({ sinceMs }) => sinceMs)));
-  const names = listed(by.map((one) => one.by));
+  const since = timeText(Math.min(...reports.map(({ sinceMs }) => sinceMs)));
+  const names = listed(reports.map((report) => report.by));
   return {
     ...host,
-    why: `${host.why} ${names} ${by.length === 1 ? "says" : "say"} that it has been silent since ${since}.`,
+    why: `${host.why} ${names} ${reports.length === 1 ? "reports" : "report"} that it has been unresponsive since ${since}.`,
   };
 }
 

@@ -12,29 +12,29 @@ const verifier = new Ed25519Verifier();
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
 
 /** Reads the genesis of the host that sent this page, or of another one if the page was opened from a file. */
-export async function networkFrom(homes: readonly string[]): Promise<Trust> {
-  let why: unknown;
+export async function networkFrom(seeds: readonly string[]): Promise<Trust> {
+  let lastError: unknown;
   const origins = location.protocol.startsWith("http") ? [location.origin] : [];
-  for (const home of [...origins, ...homes])
+  for (const seed of [...origins, ...seeds])
     try {
-      const text = await askText(`${home}/.smalti/genesis.json`);
+      const text = await askText(`${seed}/.smalti/genesis.json`);
       return { network: readGenesis(text, "genesis", algorithms), verifier };
     } catch (error) {
-      why = error;
+      lastError = error;
     }
-  throw why;
+  throw lastError;
 }
 
-/** Follows the proven way to the newest epoch that any of the hosts shows. */
+/** Follows epoch-change proofs (hops) to the newest epoch that any of the hosts can prove. */
 export async function followed(trust: Trust, hosts: readonly string[]): Promise<Trust> {
   for (let { network } = trust; ; ) {
-    const before = network.epoch;
-    const query = `group=${network.group}&from=${before}`;
-    const answers = await promptly(hosts.map((host) => ask(`${host}/.smalti/epochs?${query}`)));
-    for (const wire of answers) {
+    const previousEpoch = network.epoch;
+    const query = `group=${network.group}&from=${previousEpoch}`;
+    const responses = await promptly(hosts.map((host) => ask(`${host}/.smalti/epochs?${query}`)));
+    for (const wire of responses) {
       const hops = read(wire, hopsShape, "hops");
       network = walkHops({ network, verifier }, hops.ok ? hops.value : []);
     }
-    if (network.epoch === before) return { network, verifier };
+    if (network.epoch === previousEpoch) return { network, verifier };
   }
 }

@@ -1,3 +1,3 @@
-/** A path as it stands in a URL. */
+/** Percent-encodes a path for a URL. */
 export const urlOfPath = (path: string): string =>
   path.split("/").map(encodeURIComponent).join("/");

@@ -1,7 +1,7 @@
 import { certifiedBy, type Trust } from "../../core/proof/index.ts";
 import { askJson, askText, rowsIn, textIn } from "./ask.ts";
 
-/** States that are listed. */
+/** The number of states that are listed. */
 const statesMax = 5;
 
 /** A state, and who signed the log when it was the newest. */

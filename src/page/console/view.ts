@@ -1,8 +1,12 @@
 import type { Trust, VerifiedHead } from "../../core/proof/index.ts";
 
 /**
- * What is known of a host: "open" while it is asked, or could not be judged, "right" if its newest state is the newest, "late" if it is behind,
- * "silent" without an answer, "wrong" if this page has a proof that it lied.
+ * The state of a host:
+ * - "open": it is being queried, or could not be checked;
+ * - "right": it serves the newest height;
+ * - "late": it is behind;
+ * - "silent": it did not respond;
+ * - "wrong": this page has proof that it misbehaved.
  */
 export type Shape = "open" | "right" | "late" | "silent" | "wrong";
 
@@ -12,15 +16,15 @@ export interface Host {
   readonly url: string;
   readonly isWriter: boolean;
   readonly is: Shape;
-  /** One word or two beside the tile. */
+  /** A short label beside the tile. */
   readonly word: string;
-  /** What follows the name of a host that is not "right"; empty otherwise. */
+  /** The explanation that follows the name of a host that is not "right"; empty otherwise. */
   readonly why: string;
-  /** What proves that it lied. */
+  /** The evidence of its misbehaviour. */
   readonly proof?: Proof;
 }
 
-/** A proof that this page judged itself. */
+/** Evidence that this page has verified itself. */
 export interface Proof {
   readonly detail: string;
   readonly kind: string;
@@ -33,12 +37,12 @@ export interface Proof {
 export interface View {
   readonly trust: Trust;
   readonly hosts: readonly Host[];
-  /** The newest state that verified; `undefined` if nothing is published, or nobody answered. */
+  /** The newest verified state; `undefined` if nothing is published, or no host responded. */
   readonly newest: VerifiedHead | undefined;
-  /** Whether enough writers say that nothing is published: one of them is honest. */
+  /** Whether at least f + 1 writers, and thus an honest one, report that nothing is published. */
   readonly isEmpty: boolean;
-  /** Whether all hosts were asked, and their proofs judged. */
+  /** Whether all hosts were queried, and all evidence verified. */
   readonly isDone: boolean;
-  /** Two certified logs that contradict each other. */
+  /** Whether two certified logs contradict each other. */
   readonly isFork: boolean;
 }

@@ -20,14 +20,14 @@ import {
 import type { Trust } from "../../core/proof/index.ts";
 import { ask, askJson, Refusal, rowsIn, textIn } from "./ask.ts";
 
-/** Commits that are loaded at once, rounds that are shown at most, and rounds that so many commits can have. */
+/** Limits on the commits that are loaded, the rounds that are shown, and the rounds that those commits may span. */
 const [commitsMax, roundsMax, spanMax] = [256, 64, 4096];
-/** States whose place in the order is shown. */
+/** The number of heights whose position in the order is shown. */
 const statesMax = 50;
-/** Time after which the page does other work, milliseconds. */
+/** Time after which the page yields to other work, milliseconds. */
 const sliceMs = 50;
 
-/** Rounds after the last commit that are looked at. */
+/** The number of rounds after the last commit that are considered. */
 const aheadMax = 8;
 
 const commitsIn = (outline: readonly OutlinedCommit[]): readonly Commit[] =>
@@ -41,9 +41,9 @@ export interface Votes {
   readonly decisions: readonly Decision[];
   /** Key of a leader's block → the commit that the writers signed for it. */
   readonly commits: ReadonlyMap<string, Commit>;
-  /** Index of a commit → the states that a host says were published with it. */
+  /** Index of a commit → the heights that it published, according to one host. */
   readonly states: ReadonlyMap<number, string>;
-  /** Commits that were decided here as well, and how many of them came out differently. */
+  /** The number of commits that this page recounted, and how many of them came out differently. */
   readonly decided: number;
   readonly different: number;
 }
@@ -58,12 +58,12 @@ export async function votesAt(url: string, trust: Trust): Promise<Votes | undefi
   const wire = await ask(`${url}/.smalti/v1/commits?after=${after}&tell=headers`);
   const outline = read(wire, outlineShape, "commits");
   if (!outline.ok || outline.value.length < 2) return undefined;
-  const states = await statesIn(url, outline.value).catch(() => new Map<number, string>());
-  return { ...(await countAgain(outline.value, setting, trust)), states };
+  const states = await loadStates(url, outline.value).catch(() => new Map<number, string>());
+  return { ...(await recount(outline.value, setting, trust)), states };
 }
 
 /** A state has the time of the commit that published it. */
-async function statesIn(
+async function loadStates(
   url: string,
   outline: readonly OutlinedCommit[],
 ): Promise<ReadonlyMap<number, string>> {
@@ -78,65 +78,77 @@ async function statesIn(
 }
 
 /**
- * Returns how many of the commits are certified: each names the one before, and more writers than may lie voted for the
- * last of them.
+ * Returns how many of the commits are certified: each names its predecessor, and more than f writers voted for the last
+ * of them.
  */
-function certifiedIn(
+function countCertified(
   commits: readonly Commit[],
   voters: ReadonlyMap<string, ReadonlySet<number>>,
   { network }: Trust,
 ): number {
   let certified = 0;
-  let before: Digest | undefined;
+  let previous: Digest | undefined;
   for (const [i, commit] of commits.entries()) {
-    if (before !== undefined && commit.prev !== before) return certified;
-    before = commitDigest(encodeCommit(commit));
-    const votes = voters.get(`${commit.index} ${before}`)?.size ?? 0;
+    if (previous !== undefined && commit.prev !== previous) return certified;
+    previous = commitDigest(encodeCommit(commit));
+    const votes = voters.get(`${commit.index} ${previous}`)?.size ?? 0;
     if (votes > network.faults.f) certified = i + 1;
   }
   return certified;
 }
 
-async function countAgain(
+async function recount(
   outline: readonly OutlinedCommit[],
   setting: DagSetting,
   trust: Trust,
 ): Promise<Omit<Votes, "states">> {
-  const said = commitsIn(outline);
-  const span = (said.at(-1)?.leader.round ?? 0) - (said[0]?.leader.round ?? 0);
+  const claimed = commitsIn(outline);
+  const span = (claimed.at(-1)?.leader.round ?? 0) - (claimed[0]?.leader.round ?? 0);
   if (span < 0 || span > spanMax) throw new Refusal("commits", 422);
-  const { graph, voters } = await graphOf(outline, configOf(trust, setting), trust);
-  const all = said.slice(0, certifiedIn(said, voters, trust));
-  // Without all blocks, the count could come out differently although everybody is honest.
-  const isWhole = all.every(({ blocks }) => blocks.every((ref) => graph.get(refKey(ref))));
-  if (all.length === 0 || !isWhole) throw new Refusal("commits", 422);
-  // Blocks before the first commit are not here, so that one is where the count begins.
-  const [begin, ...signed] = all;
-  const { round = 1, author = Author(0) } = begin?.leader ?? {};
+  const { graph, voters } = await buildGraph(outline, dagConfig(trust, setting), trust);
+  const certified = claimed.slice(0, countCertified(claimed, voters, trust));
+  // Without all blocks, the recount could differ even though every writer is honest.
+  const hasAllBlocks = certified.every(({ blocks }) =>
+    blocks.every((ref) => graph.get(refKey(ref))),
+  );
+  if (certified.length === 0 || !hasAllBlocks) throw new Refusal("commits", 422);
+  // The blocks before the first commit were not loaded, so the recount starts at that commit.
+  const [firstCommit, ...signed] = certified;
+  const { round = 1, author = Author(0) } = firstCommit?.leader ?? {};
   const n = setting.rule.n;
   const cursor = { round, rank: (((author - round) % n) + n) % n };
   const decisions = decideFrom({ graph, ...setting }, cursor);
-  const committed = decisions.flatMap((one) => (one.kind === "commit" ? [one.block.key] : []));
+  const committed = decisions.flatMap((decision) =>
+    decision.kind === "commit" ? [decision.block.key] : [],
+  );
   const keys = signed.map(({ leader }) => refKey(leader));
   const decided = Math.min(committed.length, keys.length);
   const different = keys.slice(0, decided).filter((key, i) => key !== committed[i]).length;
   const rounds: number[] = [];
-  for (let at = Math.max(round, graph.highestRound - roundsMax + 1); at <= graph.highestRound; at++)
-    rounds.push(at);
-  const commits = new Map(all.map((commit) => [refKey(commit.leader), commit]));
+  for (
+    let current = Math.max(round, graph.highestRound - roundsMax + 1);
+    current <= graph.highestRound;
+    current++
+  )
+    rounds.push(current);
+  const commits = new Map(certified.map((commit) => [refKey(commit.leader), commit]));
   return { setting, graph, rounds, decisions, commits, decided, different };
 }
 
-function configOf({ network }: Trust, setting: DagSetting): DagConfig {
+function dagConfig({ network }: Trust, setting: DagSetting): DagConfig {
   const { group, epoch, startMs, writers } = network;
   return {
-    ...{ group, epoch, ...setting, genesisTimeMs: startMs, gcRounds: limits.gcRounds },
+    group,
+    epoch,
+    ...setting,
+    genesisTimeMs: startMs,
+    gcRounds: limits.gcRounds,
     keys: writers.map(({ blockKey }) => blockKey),
   };
 }
 
-/** Verifies every signature, in slices. Blocks whose signature is wrong do not count. */
-async function graphOf(
+/** Verifies every signature, in time slices. Ignores blocks with an invalid signature. */
+async function buildGraph(
   outline: readonly OutlinedCommit[],
   config: DagConfig,
   { verifier }: Trust,
@@ -158,7 +170,7 @@ async function graphOf(
     const verified = verifySignedHeader(signed, config, verifier);
     if (!verified.ok || seen.has(verified.value.ref.digest)) continue;
     const { ref, header } = verified.value;
-    // Somebody may sign a block of a round far ahead, to keep this page busy.
+    // A Byzantine writer may sign a block of a round far ahead, to keep this page busy.
     if (ref.round > last) continue;
     seen.add(ref.digest);
     for (const { index, digest } of header.commitVotes) {

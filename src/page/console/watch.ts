@@ -1,35 +1,35 @@
 import type { Host } from "./view.ts";
 
-/** Hosts whose events are followed; the others are asked again after a while. */
+/** The number of hosts whose event streams are followed. The others are only polled. */
 const followedMax = 24;
 
-/** News of one host that count before a later height is proven. One that lies could have some all the time. */
-const newsMax = 8;
+/** Events of one host that count until a later height is proven. A faulty host could send events all the time. */
+const eventsMax = 8;
 
 /** Browsers allow few connections to one origin, and a stream keeps one. */
-function oneAnOrigin(hosts: readonly Host[]): readonly Host[] {
-  const sound = hosts.filter(({ url }) => URL.canParse(url)).reverse();
-  const byOrigin = sound.map((host) => [new URL(host.url).origin, host] as const);
+function onePerOrigin(hosts: readonly Host[]): readonly Host[] {
+  const valid = hosts.filter(({ url }) => URL.canParse(url)).reverse();
+  const byOrigin = valid.map((host) => [new URL(host.url).origin, host] as const);
   return [...new Map(byOrigin).values()].reverse();
 }
 
-/** Tells when a host died, came back, or serves a new state. */
+/** Detects when a host goes down, comes back, or serves a new height. */
 export class Watch {
   /** Bound: `followedMax` (24) hosts whose events the page follows. */
   readonly #sources = new Map<string, EventSource>();
-  /** Whether there was news since the last {@link next}, and what waits for some. */
-  #hasNews = false;
-  /** The newest proven height, and how often each host had news since. */
+  /** Whether there was an event since the last {@link next}. */
+  #hasEvent = false;
+  /** The newest proven height. */
   #height = 0;
-  /** Bound: the hosts that are followed. */
-  readonly #told = new Map<string, number>();
+  /** Host → its events since that height was proven. Bound: the hosts that are followed. */
+  readonly #eventCounts = new Map<string, number>();
   #wake: () => void = () => undefined;
 
   /** Follows these hosts and no others. `height` is known already. */
   follow(hosts: readonly Host[], height: number): void {
-    if (height > this.#height) this.#told.clear();
+    if (height > this.#height) this.#eventCounts.clear();
     this.#height = height;
-    const wanted = oneAnOrigin(hosts).slice(0, followedMax);
+    const wanted = onePerOrigin(hosts).slice(0, followedMax);
     for (const [url, source] of this.#sources) {
       if (wanted.some((host) => host.url === url)) continue;
       source.close();
@@ -38,37 +38,37 @@ export class Watch {
     for (const host of wanted) if (!this.#sources.has(host.url)) this.#open(host, height);
   }
 
-  #open({ url, is }: Host, height: number): void {
+  #open({ url, is: state }: Host, height: number): void {
     const source = new EventSource(`${url}/.smalti/v1/events?after=${height}`);
     this.#sources.set(url, source);
-    let isUp = is !== "silent";
-    const turn = (now: boolean): void => {
-      if (isUp !== now) this.#tell(url);
-      isUp = now;
+    let isUp = state !== "silent";
+    const setUp = (isUpNow: boolean): void => {
+      if (isUp !== isUpNow) this.#onEvent(url);
+      isUp = isUpNow;
     };
-    source.addEventListener("open", () => turn(true));
+    source.addEventListener("open", () => setUp(true));
     source.addEventListener("error", () => {
-      // The browser tries again by itself, but not if the host is of an earlier release, which has no events.
-      if (source.readyState !== source.CLOSED) turn(false);
+      // The browser reconnects by itself, but not to a host of an earlier release, which has no event stream.
+      if (source.readyState !== source.CLOSED) setUp(false);
     });
-    source.addEventListener("height", () => this.#tell(url));
+    source.addEventListener("height", () => this.#onEvent(url));
   }
 
-  #tell(url: string): void {
-    const times = (this.#told.get(url) ?? 0) + 1;
-    this.#told.set(url, times);
-    if (times > newsMax) return;
-    this.#hasNews = true;
+  #onEvent(url: string): void {
+    const count = (this.#eventCounts.get(url) ?? 0) + 1;
+    this.#eventCounts.set(url, count);
+    if (count > eventsMax) return;
+    this.#hasEvent = true;
     this.#wake();
   }
 
-  /** Resolves when there is news, or after `ms`. */
+  /** Resolves at the next event, or after `ms`. */
   async next(ms: number): Promise<void> {
-    if (!this.#hasNews)
+    if (!this.#hasEvent)
       await new Promise<void>((done) => {
         this.#wake = done;
         setTimeout(done, ms);
       });
-    this.#hasNews = false;
+    this.#hasEvent = false;
   }
 }

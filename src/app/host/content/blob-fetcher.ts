@@ -30,21 +30,25 @@ import {
 } from "./wanted.ts";
 
 /** What to fetch from a source. */
-interface Fetch extends Patience {
+interface SourceFetch extends Patience {
   readonly missing: Map<Digest, number>;
   readonly bases: Bases;
 }
 
-/** Time-out after which a silent source is skipped in favour of others, milliseconds. */
+/** Timeout after which an unresponsive source is skipped in favour of others, milliseconds. */
 const shortTimeoutMs = 700;
-/** The same while hosts fetch an update together. */
-const togetherTimeoutMs = 3000;
-/** For how long a silent source is asked only after the others, milliseconds. */
-const lateMs = { firstMs: 1000, longestMs: 30_000 };
+/** The same timeout for swarm downloads and early fetches. */
+const swarmTimeoutMs = 3000;
+/** Backoff for an unresponsive source: for this long it is tried only after the others, milliseconds. */
+const unresponsiveBackoff = { firstMs: 1000, longestMs: 30_000 };
 
-/** Near sources are asked alone until so many rounds in a row have each brought less than a `share` of what was missing. */
-const poor = { rounds: 2, share: 1 / 16 };
-const isPoor = (before: number, after: number): boolean => before - after < poor.share * before;
+/**
+ * Only neighbours are tried, until this many consecutive rounds have each fetched less than a `share` of the missing
+ * blobs.
+ */
+const lowProgress = { rounds: 2, share: 1 / 16 };
+const isLowProgress = (before: number, after: number): boolean =>
+  before - after < lowProgress.share * before;
 const retryMs = { first: 200, longest: 5000 };
 
 /** Where blobs come from, and where they go. */
@@ -54,7 +58,7 @@ export interface FetcherParts {
   readonly intake?: Pick<BlobStore, "putLarge">;
   readonly log: Log;
   readonly onBytes: (source: string, bytes: number) => void;
-  /** Hosts that fetch the same content; `undefined` to fetch from the sources only. */
+  /** The swarm: hosts that fetch the same content. `undefined` to fetch from the sources only. */
   readonly together?: ContentSources | undefined;
 }
 
@@ -66,15 +70,15 @@ export class BlobFetcher {
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
   readonly #small: SmallContent;
   readonly #large: LargeContent;
-  /** Sources that were silent, slow or wrong, and are asked only after the others. */
-  readonly #late = new Avoided(lateMs);
+  /** Sources that were unresponsive, slow or faulty. They are tried only after the others. */
+  readonly #unresponsive = new Avoided(unresponsiveBackoff);
   /** Sources that sent too slowly. */
-  readonly #lagged = new Avoided({ firstMs: slowLine.ms, longestMs: slowLine.ms });
+  readonly #tooSlow = new Avoided({ firstMs: slowLine.ms, longestMs: slowLine.ms });
   readonly #stop = new AbortController();
   readonly #onBytes: (source: string, bytes: number) => void;
 
   readonly #swarm: ContentSwarm | undefined;
-  /** Large blobs that arrive in parts. Others can fetch these parts already. */
+  /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
   readonly arriving: ArrivingBlobs;
 
   constructor(options: FetcherParts) {
@@ -84,11 +88,11 @@ export class BlobFetcher {
     this.#sources = options.sources;
     this.#log = options.log;
     this.#onBytes = options.onBytes;
-    const reach = options.together?.reach;
-    this.arriving = new ArrivingBlobs(options.blobs, reach);
+    const ssrfGuard = options.together?.reach;
+    this.arriving = new ArrivingBlobs(options.blobs, ssrfGuard);
     this.#swarm = options.together && new ContentSwarm(options.together, this.arriving);
-    this.#small = new SmallContent({ ...options, reach });
-    this.#large = new LargeContent({ ...options, reach, signal: this.#stop.signal });
+    this.#small = new SmallContent({ ...options, reach: ssrfGuard });
+    this.#large = new LargeContent({ ...options, reach: ssrfGuard, signal: this.#stop.signal });
   }
 
   stop(): void {
@@ -99,22 +103,24 @@ export class BlobFetcher {
     return this.#stop.signal.aborted;
   }
 
-  /** Whether it is worth leaving a source that lags: the own line does not seem slow. */
-  get #isStrict(): boolean {
-    return this.#lagged.count < slowLine.sources;
+  /** Whether to drop slow sources. False once several were slow, because our own link is then the likely cause. */
+  get #dropsSlowSources(): boolean {
+    return this.#tooSlow.count < slowLine.sources;
   }
 
-  /** Asks one source once for a large blob of an update that is not ordered yet. Returns whether it is stored then. */
+  /**
+   * Makes one attempt to fetch a large blob of an update that is not ordered yet. Returns whether the blob is stored.
+   */
   async early(
     source: string,
     blob: { readonly digest: Digest; readonly size: number; readonly by: string },
   ): Promise<boolean> {
     try {
       if (blob.size > limits.packedBlobBytesMax)
-        await this.#large.early(source, blob, togetherTimeoutMs);
+        await this.#large.early(source, blob, swarmTimeoutMs);
     } catch (error) {
       if (error instanceof StorageError) throw error;
-      // The publisher may have lied as well as the source.
+      // The fault may be the publisher's rather than the source's.
       this.#log.debug({ source, reason: String(error) }, "content: an early fetch failed");
     }
     return this.#blobs.has(blob.digest);
@@ -125,20 +131,26 @@ export class BlobFetcher {
     wanted: Iterable<readonly [Digest, number]>,
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
   ): Promise<void> {
-    let [backoff, fruitless, poorRounds] = [retryMs.first, 0, 0];
-    // Only a hinted source has content that the others are about to get, so only then is it worth asking them again.
-    const turns = hint === undefined ? undefined : new Turns(this.#blobs, this.#sources);
+    let [backoff, failedRounds, lowProgressRounds] = [retryMs.first, 0, 0];
+    // Only a hinted source has content that the others are about to get, so only then is it worth polling them.
+    const budget = hint === undefined ? undefined : new Turns(this.#blobs, this.#sources);
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
-      await this.#fetchTogether(update, { missing, bases, isWanted });
+      await this.#fetchFromSwarm(update, { missing, bases, isWanted });
     }
     while (missing.size > 0 && !this.isStopped && isWanted()) {
       const before = missing.size;
-      const sources = this.#order(hint, poorRounds);
-      fruitless = await this.#askOnce(missing, { sources, bases, needOf, fruitless, turns });
-      poorRounds = isPoor(before, missing.size) ? poorRounds + 1 : 0;
-      backoff = fruitless === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
+      const sources = this.#order(hint, lowProgressRounds);
+      failedRounds = await this.#runRound(missing, {
+        sources,
+        bases,
+        needOf,
+        failedRounds,
+        budget,
+      });
+      lowProgressRounds = isLowProgress(before, missing.size) ? lowProgressRounds + 1 : 0;
+      backoff = failedRounds === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
       if (missing.size === 0) return;
       await this.#sleep(backoff);
       // A publisher may have uploaded some of it in the meantime.
@@ -146,68 +158,77 @@ export class BlobFetcher {
     }
   }
 
-  /** Asks the sources once. Returns the number of consecutive rounds without progress. */
-  async #askOnce(
+  /** Tries each source once. Returns the number of consecutive rounds without progress. */
+  async #runRound(
     missing: Map<Digest, number>,
     {
       sources,
       bases,
       needOf,
-      fruitless,
-      turns,
+      failedRounds,
+      budget,
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
       readonly needOf: NonNullable<Wanted["needOf"]>;
-      readonly fruitless: number;
-      readonly turns: Turns | undefined;
+      readonly failedRounds: number;
+      readonly budget: Turns | undefined;
     },
   ): Promise<number> {
-    await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), fruitless)));
+    await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), failedRounds)));
     const before = missing.size;
-    const by = fruitless < fruitlessMax ? bases : noBases;
-    const areAll = this.#sources().every((source) => sources.includes(source));
-    const { late, haveAnswered } = await this.#askBriefly(sources, { missing, bases: by });
-    // Slow sources get more time only once no other one is left.
-    const isLastResort = areAll && isPoor(before, missing.size);
-    const slow = isLastResort ? late : [];
-    const hadTheirTime = await this.#askPatiently(slow, { missing, bases: by }, turns);
+    const usableBases = failedRounds < fruitlessMax ? bases : noBases;
+    const coversAllSources = this.#sources().every((source) => sources.includes(source));
+    const { unresponsive, allResponded } = await this.#fetchWithShortTimeout(sources, {
+      missing,
+      bases: usableBases,
+    });
+    // Slow sources get the long timeout only when no other source is left.
+    const isLastResort = coversAllSources && isLowProgress(before, missing.size);
+    const slow = isLastResort ? unresponsive : [];
+    const ranToEnd = await this.#fetchFromSlowSources(
+      slow,
+      { missing, bases: usableBases },
+      budget,
+    );
     if (missing.size < before) return 0;
-    if (!hadTheirTime) return fruitless;
-    // No source has the rest, so blobs that are wanted only if some source has them are given up.
-    if (haveAnswered && areAll)
+    if (!ranToEnd) return failedRounds;
+    // No source has the rest, so give up the blobs that are needed only if available.
+    if (allResponded && coversAllSources)
       await runInSlices(givingUp(missing, (digest) => needOf(digest) !== "yes"));
-    return fruitless + 1;
+    return failedRounds + 1;
   }
 
-  /** Fetches as much as possible together with other hosts that want the same. */
-  async #fetchTogether(
+  /** Fetches as much as possible from the swarm of hosts that want the same update. */
+  async #fetchFromSwarm(
     { changes, pieces }: NonNullable<Wanted["update"]>,
-    of: {
+    options: {
       readonly missing: Map<Digest, number>;
       readonly bases: Bases;
       readonly isWanted: () => boolean;
     },
   ): Promise<void> {
-    const { missing, bases, isWanted } = of;
-    const compared = new Map<Digest, Promise<void>>();
-    // A source that has failed is asked again when the others offer little, so leaving it again would not help.
+    const { missing, bases, isWanted } = options;
+    const deltaAttempts = new Map<Digest, Promise<void>>();
+    // A source that has failed is used again only when the others offer little, so dropping it again would not help.
     const failed = new Set<string>();
-    const patienceWith = (source: string, signal: AbortSignal): Patience => ({
-      ...{ timeoutMs: togetherTimeoutMs, signal },
-      isStrict: this.#isStrict && !failed.has(source),
+    const timeoutsFor = (source: string, signal: AbortSignal): Patience => ({
+      timeoutMs: swarmTimeoutMs,
+      signal,
+      isStrict: this.#dropsSlowSources && !failed.has(source),
     });
     await this.#swarm?.run(changes, {
-      ...{ pieces, missing },
+      pieces,
+      missing,
       isOver: () => this.isStopped || !isWanted(),
       signal: this.#stop.signal,
-      fetch: async (source, some, signal) => {
-        const asked = [...some.keys()];
-        const by = { missing: some, bases, ...patienceWith(source, signal) };
-        const isGood = await this.#fetchFrom(source, by);
-        for (const digest of asked) if (!some.has(digest)) missing.delete(digest);
-        if (!isGood) failed.add(source);
-        return isGood;
+      fetch: async (source, batch, signal) => {
+        const requested = [...batch.keys()];
+        const request = { missing: batch, bases, ...timeoutsFor(source, signal) };
+        const succeeded = await this.#fetchFrom(source, request);
+        for (const digest of requested) if (!batch.has(digest)) missing.delete(digest);
+        if (!succeeded) failed.add(source);
+        return succeeded;
       },
       fetchPart: async (source, part, signal) => {
         const { digest, size } = part.blob;
@@ -216,55 +237,63 @@ export class BlobFetcher {
           failed.add(source);
           return this.#onFailure(source, error, 1);
         };
-        // Once for each blob: a small change is fetched and stored as such.
-        const comparing =
-          compared.get(digest) ??
+        // Once per blob: if it differs little from its base, fetch and store only the delta.
+        const deltaAttempt =
+          deltaAttempts.get(digest) ??
           this.#large
-            .fetchIfClose(source, { digest, size, base }, patienceWith(source, signal))
+            .fetchIfClose(source, { digest, size, base }, timeoutsFor(source, signal))
             .catch(onFailure);
-        compared.set(digest, comparing);
-        await comparing;
+        deltaAttempts.set(digest, deltaAttempt);
+        await deltaAttempt;
         if (this.#blobs.size(digest) === size) {
           missing.delete(digest);
           return true;
         }
-        const by = { base, ...patienceWith(source, signal) };
-        const bytes = await this.arriving.bring(source, part, by).catch(onFailure);
+        const request = { base, ...timeoutsFor(source, signal) };
+        const bytes = await this.arriving.bring(source, part, request).catch(onFailure);
         if (bytes !== undefined) this.#onBytes(source, bytes);
         return bytes !== undefined;
       },
     });
   }
 
-  /** Asks the sources in order with a short time-out. Returns those that are late, or were skipped for that. */
-  async #askBriefly(
+  /** Tries the sources in order with a short timeout. Returns those that timed out or are in backoff. */
+  async #fetchWithShortTimeout(
     sources: readonly string[],
-    { missing, bases }: Pick<Fetch, "missing" | "bases">,
-  ): Promise<{ readonly late: readonly string[]; readonly haveAnswered: boolean }> {
-    const late: string[] = [];
-    let haveAnswered = true;
+    { missing, bases }: Pick<SourceFetch, "missing" | "bases">,
+  ): Promise<{ readonly unresponsive: readonly string[]; readonly allResponded: boolean }> {
+    const unresponsive: string[] = [];
+    let allResponded = true;
     for (const source of sources) {
-      if (missing.size === 0 || this.isStopped) return { late, haveAnswered: false };
-      const by = { missing, bases, timeoutMs: shortTimeoutMs, isStrict: this.#isStrict };
-      if (!this.#late.has(source) && (await this.#fetchFrom(source, by))) continue;
-      haveAnswered = false;
-      // Looked at now: by the end of the round, a first delay is forgiven.
-      if (this.#late.has(source)) late.push(source);
+      if (missing.size === 0 || this.isStopped) return { unresponsive, allResponded: false };
+      const request = {
+        missing,
+        bases,
+        timeoutMs: shortTimeoutMs,
+        isStrict: this.#dropsSlowSources,
+      };
+      if (!this.#unresponsive.has(source) && (await this.#fetchFrom(source, request))) continue;
+      allResponded = false;
+      // Checked now, because a first backoff delay may expire before the round ends.
+      if (this.#unresponsive.has(source)) unresponsive.push(source);
     }
-    return { late, haveAnswered };
+    return { unresponsive, allResponded };
   }
 
-  /** Gives slow sources their time. Returns false if a turn ended early, because the content turned up elsewhere. */
-  async #askPatiently(
+  /**
+   * Tries slow sources with a long timeout. Returns false if an attempt was aborted because the content appeared
+   * elsewhere.
+   */
+  async #fetchFromSlowSources(
     sources: readonly string[],
-    { missing, bases }: Pick<Fetch, "missing" | "bases">,
-    turns: Turns | undefined,
+    { missing, bases }: Pick<SourceFetch, "missing" | "bases">,
+    budget: Turns | undefined,
   ): Promise<boolean> {
-    for (const source of turns?.order(sources) ?? sources) {
+    for (const source of budget?.order(sources) ?? sources) {
       if (missing.size === 0 || this.isStopped) break;
       const { signal, abort, end } = stopWith(this.#stop.signal);
       setMaxListeners(0, signal);
-      if (this.#isStrict) turns?.untilOver(source, missing, signal).then(abort, abort);
+      if (this.#dropsSlowSources) budget?.untilOver(source, missing, signal).then(abort, abort);
       try {
         await this.#fetchFrom(source, { missing, bases, timeoutMs: stallMs, signal });
         if (signal.aborted) return false;
@@ -282,12 +311,12 @@ export class BlobFetcher {
     return missing;
   }
 
-  /** The sources to ask, in order. In the first rounds near ones spare the sources that every host knows. */
-  #order(hint: string | undefined, poorRounds: number): readonly string[] {
-    const near = this.#swarm?.near ?? [];
-    const isNearEnough = near.length > 0 && poorRounds < poor.rounds;
-    const others = isNearEnough ? [] : this.#random.shuffled(this.#sources());
-    return [...new Set([...(hint === undefined ? [] : [hint]), ...near, ...others])];
+  /** The sources to try, in order. The first rounds use only neighbours, to spare the sources that every host knows. */
+  #order(hint: string | undefined, lowProgressRounds: number): readonly string[] {
+    const neighbours = this.#swarm?.near ?? [];
+    const useOnlyNeighbours = neighbours.length > 0 && lowProgressRounds < lowProgress.rounds;
+    const others = useOnlyNeighbours ? [] : this.#random.shuffled(this.#sources());
+    return [...new Set([...(hint === undefined ? [] : [hint]), ...neighbours, ...others])];
   }
 
   #sleep(ms: number): Promise<void> {
@@ -306,25 +335,25 @@ export class BlobFetcher {
    * Fetches what a source has, and removes it from `missing` once it is durable. Returns true if the source lacks the
    * rest.
    */
-  async #fetchFrom(source: string, fetch: Fetch): Promise<boolean> {
-    const { missing, bases, ...patience } = fetch;
+  async #fetchFrom(source: string, request: SourceFetch): Promise<boolean> {
+    const { missing, bases, ...timeouts } = request;
     const small: Digest[] = [];
     for (const [digest, size] of missing) if (size <= limits.packedBlobBytesMax) small.push(digest);
     try {
-      await this.#small.fetch(source, small, { missing, ...patience });
+      await this.#small.fetch(source, small, { missing, ...timeouts });
       const large = [...missing].filter(([, size]) => size > limits.packedBlobBytesMax);
       await twoAtOnce(large, async ([digest, size]) => {
         const blob = { digest, size, base: bases.get(digest) };
         const onBytes = (bytes: number): void => this.#onBytes(source, bytes);
         await this.arriving.complete(source, blob, {
           signal: this.#stop.signal,
-          ...patience,
+          ...timeouts,
           onBytes,
         });
-        await this.#large.fetch(source, blob, patience);
+        await this.#large.fetch(source, blob, timeouts);
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });
-      this.#late.delivered(source);
+      this.#unresponsive.delivered(source);
       return true;
     } catch (error) {
       this.#onFailure(source, error, missing.size);
@@ -335,10 +364,10 @@ export class BlobFetcher {
   /** Records a source's failure. Rethrows errors that are not the source's fault. */
   #onFailure(source: string, error: unknown, missing: number): undefined {
     if (isOwnFault(error)) throw error;
-    if (!(error instanceof ServerError)) this.#late.failed(source);
-    if (isTooSlow(error)) this.#lagged.failed(source);
+    if (!(error instanceof ServerError)) this.#unresponsive.failed(source);
+    if (isTooSlow(error)) this.#tooSlow.failed(source);
     if (error instanceof BlobError)
-      this.#log.warn({ source, reason: error.message }, "content: wrong bytes");
+      this.#log.warn({ source, reason: error.message }, "content: a source sent corrupt data");
     this.#log.debug({ source, missing, reason: String(error) }, "content: source failed");
   }
 }

@@ -3,14 +3,14 @@ import { type Digest, limits } from "../../../core/base/index.ts";
 import { EncodedChanges } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 
-/** A list that nobody used for so long leaves the cache, milliseconds. */
+/** A list that is unused for this long is evicted, milliseconds. */
 const idleMs = 60_000;
-/** A new list that takes so much memory evicts other such lists that nobody used for so many milliseconds. */
+/** A new list of at least `memoryBytes` evicts other such lists that have been unused for `idleMs`. */
 const large = { memoryBytes: 16 * 1024 * 1024, idleMs: 3000 };
 
 /**
- * Reads the change lists of updates for the whole host, and caches the ones used last. Publishing, fetching, execution
- * and neighbours all ask here, so a list is read from disk and decoded once.
+ * Reads the change lists of updates for the whole host, and caches the most recently used ones. Publishing, fetching,
+ * execution and offers all share this cache, so a list is read from disk and decoded once.
  */
 export class ChangeLists {
   readonly #blobs: BlobStore;
@@ -27,7 +27,7 @@ export class ChangeLists {
     this.#blobs = blobs;
   }
 
-  /** A cached list. Execution asks this way because it cannot wait. */
+  /** Returns a list only if it is cached. Execution uses this method because it is synchronous. */
   get(digest: Digest): EncodedChanges | undefined {
     return this.#cached.get(digest);
   }
@@ -43,12 +43,12 @@ export class ChangeLists {
   keep(digest: Digest, list: EncodedChanges): EncodedChanges {
     const cached = this.get(digest);
     if (cached !== undefined) return cached;
-    if (list.memoryBytes >= large.memoryBytes) this.#dropLarge();
+    if (list.memoryBytes >= large.memoryBytes) this.#evictIdleLargeLists();
     this.#cached.set(digest, list);
     return list;
   }
 
-  #dropLarge(): void {
+  #evictIdleLargeLists(): void {
     for (const [digest, { memoryBytes }] of [...this.#cached]) {
       const isIdle = idleMs - this.#cached.getRemainingTTL(digest) >= large.idleMs;
       if (memoryBytes >= large.memoryBytes && isIdle) this.#cached.delete(digest);

@@ -5,19 +5,19 @@ import type { Archive } from "../store/index.ts";
 import type { ContentFetcher } from "./content.ts";
 import type { Before, Need } from "./wanted.ts";
 
-interface CompletionParts {
+interface CompletionDeps {
   readonly state: StateStore;
   readonly archive: Archive;
   readonly fetcher: ContentFetcher;
   readonly retainer: { needAt(height: number): Need | undefined };
   readonly before: (trees: Digest | undefined) => Before;
-  /** Retries work after growing pauses until it succeeds. */
-  readonly untilDone: (what: string, work: () => Promise<void>) => Promise<void>;
-  /** Fetches all content of the trees at a height. Returns how many files no source has. */
+  /** Retries work with exponential backoff until it succeeds. */
+  readonly untilDone: (description: string, work: () => Promise<void>) => Promise<void>;
+  /** Fetches all content of the trees at a height. Returns the number of files that no source has. */
   readonly wholeTrees: (height: number) => Promise<number>;
-  /** Resolves once the content of an update is decrypted, if an embargo released it: it need not be fetched. */
+  /** For an update released from an embargo, resolves once its content is decrypted, so that it need not be fetched. */
   readonly unsealed: (update: Digest) => Promise<void>;
-  /** The newest height that is executed. */
+  /** The newest executed height. */
   readonly newest: () => number;
   /** Called when a height is complete. `changes` is the change list that led to it, if there is one. */
   readonly onComplete: (height: number, changes: Digest | undefined) => void;
@@ -25,13 +25,13 @@ interface CompletionParts {
 
 /** Fetches the content of published heights, one height after the other. */
 export class Completion {
-  readonly #parts: CompletionParts;
+  readonly #deps: CompletionDeps;
   #height: number;
   #running: Promise<void> | undefined;
 
-  constructor(parts: CompletionParts) {
-    this.#parts = parts;
-    const stored = parts.state.get(stateKeys.complete);
+  constructor(deps: CompletionDeps) {
+    this.#deps = deps;
+    const stored = deps.state.get(stateKeys.complete);
     this.#height = stored === undefined ? 0 : readBigEndian(stored);
   }
 
@@ -40,9 +40,9 @@ export class Completion {
     return this.#height;
   }
 
-  /** Continues, because there may be a new height. */
+  /** Starts to fetch the content of new heights, unless that is in progress. */
   advance(): void {
-    this.#running ??= this.#parts
+    this.#running ??= this.#deps
       .untilDone("complete a height", () => this.#run())
       .finally(() => {
         this.#running = undefined;
@@ -50,44 +50,44 @@ export class Completion {
   }
 
   /**
-   * A host that began with a snapshot first completes the newest height, which others surely have, so that it can serve
-   * it. Content of earlier heights follows later. Until then the store has {@link stateKeys.begun}. Rejects with
-   * INCOMPLETE if no source has some file.
+   * A host that started from a state snapshot first completes the newest height, which other hosts certainly have, so
+   * that it can serve it. Content of earlier heights follows later. Until then the store has {@link stateKeys.begun}.
+   * Rejects with INCOMPLETE if some file is at no source.
    */
-  async #begin(): Promise<void> {
-    const { state, fetcher, archive, newest, wholeTrees } = this.#parts;
+  async #completeAfterSnapshot(): Promise<void> {
+    const { state, fetcher, archive, newest, wholeTrees: fetchTrees } = this.#deps;
     const stored = state.get(stateKeys.begun);
-    const begun = stored === undefined ? 0 : readBigEndian(stored);
-    if (begun <= this.#height) return;
+    const snapshotHeight = stored === undefined ? 0 : readBigEndian(stored);
+    if (snapshotHeight <= this.#height) return;
     // The height executed last may not be written yet.
-    const height = archive.height(newest()) === undefined ? begun : newest();
-    const lacking = await wholeTrees(height);
+    const height = archive.height(newest()) === undefined ? snapshotHeight : newest();
+    const missingFiles = await fetchTrees(height);
     if (fetcher.isStopped) return;
-    if (lacking > 0)
-      throw new CodedError("INCOMPLETE", `no host has ${lacking} files of height ${height}`);
-    this.#done(height, undefined);
+    if (missingFiles > 0)
+      throw new CodedError("INCOMPLETE", `no host has ${missingFiles} files of height ${height}`);
+    this.#markComplete(height, undefined);
   }
 
-  #done(height: number, changes: Digest | undefined): void {
+  #markComplete(height: number, changes: Digest | undefined): void {
     this.#height = height;
-    this.#parts.state.write([[stateKeys.complete, bigEndian(height, 6)]]);
-    this.#parts.onComplete(height, changes);
+    this.#deps.state.write([[stateKeys.complete, bigEndian(height, 6)]]);
+    this.#deps.onComplete(height, changes);
   }
 
   async #run(): Promise<void> {
-    const { archive, fetcher, retainer } = this.#parts;
-    await this.#begin();
+    const { archive, fetcher, retainer } = this.#deps;
+    await this.#completeAfterSnapshot();
     while (!fetcher.isStopped) {
       const record = archive.height(this.#height + 1);
       if (record === undefined) return;
       if (record.changes !== undefined) {
         const ref = { digest: record.changes, bytes: record.changesBytes };
-        const before = this.#parts.before(archive.height(this.#height)?.trees);
+        const before = this.#deps.before(archive.height(this.#height)?.trees);
         const need = retainer.needAt(record.height);
-        await this.#parts.unsealed(record.by);
+        await this.#deps.unsealed(record.by);
         if (!(await fetcher.complete(ref, { before, need }))) return;
       }
-      this.#done(record.height, record.changes);
+      this.#markComplete(record.height, record.changes);
     }
   }
 }

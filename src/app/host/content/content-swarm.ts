@@ -7,25 +7,25 @@ import type { ArrivingBlobs } from "./arriving-blobs.ts";
 import { hasBit, type Part, type Parted, type Piece, setBit, shareOf, weightOf } from "./pieces.ts";
 import { sideBySide } from "./side-by-side.ts";
 
-/** Sources asked for offers in one round. Each round asks others. */
-const askedAtOnce = 4;
+/** The number of sources asked for offers in one round. Each round picks them anew. */
+const sourcesPerRound = 4;
 const timeoutMs = 2000;
 /** Bytes requested from one source in one round. */
-const roomBytes = 16 * 1024 * 1024;
-const restMs = { first: 100, longest: 3000 };
-/** For so many rounds, a source that failed to deliver is asked only if the others offer little. */
-const doubtedRounds = 4;
+const bytesPerSource = 16 * 1024 * 1024;
+const retryMs = { first: 100, longest: 3000 };
+/** For this many rounds, a source that failed to deliver is used only if the others offer little. */
+const suspectRounds = 4;
 const bitsMax = 65_536;
-/** For how long a source is avoided that did not deliver what it offered, milliseconds. */
-const avoidMs = { firstMs: 500, longestMs: 30_000 };
+/** Backoff for a source that did not deliver what it offered, milliseconds. */
+const sourceBackoff = { firstMs: 500, longestMs: 30_000 };
 /**
- * Time without progress after which the swarm gives up, milliseconds: `least` plus a share for each byte that is still
- * missing. The caller then asks every source for everything.
+ * Time without progress after which the swarm gives up, milliseconds: `least`, plus an allowance for each missing byte.
+ * The caller then falls back to requesting everything from every source.
  */
 const giveUpMs = { least: 10_000, longest: 60_000 };
 const bytesPerMs = 1000;
 
-function patienceFor(wanted: readonly Lacking[]): number {
+function progressTimeoutMs(wanted: readonly MissingPiece[]): number {
   const bytes = wanted.reduce((sum, { size }) => sum + size, 0);
   return Math.min(giveUpMs.longest, giveUpMs.least + bytes / bytesPerMs);
 }
@@ -53,117 +53,120 @@ export interface Together {
   /** Fetches a part of a large blob. Returns false if the source failed. */
   readonly fetchPart: (source: string, part: Part, signal: AbortSignal) => Promise<boolean>;
   readonly isOver: () => boolean;
-  /** Ends all transfers. */
+  /** Aborts all transfers. */
   readonly signal?: AbortSignal;
 }
 
-/** A missing piece: its number in the update, and its weight. */
-interface Lacking {
+/** A missing piece: its index in the update, and its weight. */
+interface MissingPiece {
   readonly piece: number;
   readonly size: number;
 }
 
-/** Fetches the content of an update together with other hosts that want it, which exchange the pieces they have. */
+/**
+ * Fetches the content of an update from a swarm, as in BitTorrent: hosts that want it exchange the pieces they have.
+ */
 export class ContentSwarm {
   readonly #sources: ContentSources;
-  readonly #arriving: ArrivingBlobs;
+  readonly #chunked: ArrivingBlobs;
   readonly #random = new Prng(randomBytes(4).readUInt32LE());
-  readonly #avoided = new Avoided(avoidMs);
+  readonly #backoff = new Avoided(sourceBackoff);
   /** Identifies this host to sources, which remember what they offered it. */
   readonly #name = randomBytes(8).toString("hex");
 
-  constructor(sources: ContentSources, arriving: ArrivingBlobs) {
+  constructor(sources: ContentSources, chunked: ArrivingBlobs) {
     this.#sources = sources;
-    this.#arriving = arriving;
+    this.#chunked = chunked;
   }
 
-  /** Hosts to ask first: the one that this host follows, then other neighbours in random order. */
+  /** Hosts to try first: the one that this host follows, then other neighbours in random order. */
   get near(): readonly string[] {
     const [first, ...others] = this.#sources.near();
     return first === undefined ? [] : [first, ...this.#random.shuffled(others)];
   }
 
   /** Fetches until nothing is missing, or until there was no progress for a while. */
-  async run(changes: Digest, of: Together): Promise<void> {
-    const { missing, isOver } = of;
-    let restedMs: number = restMs.first;
-    let lastMs = performance.now();
-    let before = Number.POSITIVE_INFINITY;
-    const share = shareOf(of.pieces);
-    const failedIn = new Map<string, number>();
-    const outrun = new Set<string>();
+  async run(changes: Digest, job: Together): Promise<void> {
+    const { missing, isOver } = job;
+    let delayMs: number = retryMs.first;
+    let lastProgressMs = performance.now();
+    let missingBefore = Number.POSITIVE_INFINITY;
+    const share = shareOf(job.pieces);
+    const failedInRound = new Map<string, number>();
+    const outpaced = new Set<string>();
     for (let round = 0; missing.size > 0 && !isOver(); round++) {
-      const wanted = await this.#wanted(of);
+      const wanted = await this.#missingPieces(job);
       // What is still missing can be fetched only as a whole.
       if (wanted.length === 0) return;
-      // Progress is looked at first: a round with large parts may take longer than the patience.
-      if (wanted.length < before) [restedMs, lastMs] = [restMs.first, performance.now()];
-      else if (performance.now() >= lastMs + patienceFor(wanted)) return;
+      // Check for progress first: a round with large parts may take longer than the timeout.
+      if (wanted.length < missingBefore)
+        [delayMs, lastProgressMs] = [retryMs.first, performance.now()];
+      else if (performance.now() >= lastProgressMs + progressTimeoutMs(wanted)) return;
       else {
-        await sleep(restedMs * (0.5 + Math.random()));
-        restedMs = Math.min(2 * restedMs, restMs.longest);
+        await sleep(delayMs * (0.5 + Math.random()));
+        delayMs = Math.min(2 * delayMs, retryMs.longest);
       }
-      before = wanted.length;
-      const isDoubted = (source: string): boolean =>
-        outrun.has(source) ||
-        round - (failedIn.get(source) ?? Number.NEGATIVE_INFINITY) <= doubtedRounds;
-      const holders = await this.#holders(changes, wanted, { share, isDoubted });
-      const plan = rarestFirst(wanted, holders, { random: this.#random, room: roomBytes });
-      for (const source of plan.keys()) failedIn.set(source, round);
-      for (const source of await this.#fetchAll(plan, of, outrun)) failedIn.delete(source);
+      missingBefore = wanted.length;
+      const isSuspect = (source: string): boolean =>
+        outpaced.has(source) ||
+        round - (failedInRound.get(source) ?? Number.NEGATIVE_INFINITY) <= suspectRounds;
+      const holders = await this.#collectOffers(changes, wanted, { share, isSuspect });
+      const plan = rarestFirst(wanted, holders, { random: this.#random, room: bytesPerSource });
+      for (const source of plan.keys()) failedInRound.set(source, round);
+      for (const source of await this.#fetchAll(plan, job, outpaced)) failedInRound.delete(source);
     }
   }
 
   /**
-   * Fetches from all sources of a round. Returns those that delivered all their pieces. It adds to `outrun` those that were
-   * left for being far slower than others. Such a source is asked again only if the faster ones offer little, so it is not
-   * left a second time.
+   * Fetches from all sources of a round. Returns those that delivered all their pieces, and adds to `outpaced` those
+   * that were aborted for being far slower than others. Such a source is used again only if the faster ones offer
+   * little, so it is not aborted a second time.
    */
   async #fetchAll(
     plan: Iterable<readonly [source: string, pieces: readonly number[]]>,
-    of: Together,
-    outrun: Set<string>,
+    job: Together,
+    outpaced: Set<string>,
   ): Promise<readonly string[]> {
-    const good: string[] = [];
-    const transfers = Array.from(plan, ([source, asked]) => {
-      const pieces = asked.map((piece) => of.pieces[piece] as Piece);
+    const delivered: string[] = [];
+    const transfers = Array.from(plan, ([source, indexes]) => {
+      const pieces = indexes.map((piece) => job.pieces[piece] as Piece);
       const run = async (signal: AbortSignal): Promise<boolean> => {
-        const isGood = await this.#fetchFrom(source, pieces, { ...of, signal });
-        if (isGood) good.push(source);
-        else if (signal.aborted) outrun.add(source);
-        return isGood;
+        const succeeded = await this.#fetchFrom(source, pieces, { ...job, signal });
+        if (succeeded) delivered.push(source);
+        else if (signal.aborted) outpaced.add(source);
+        return succeeded;
       };
       return {
         weight: pieces.reduce((sum, piece) => sum + weightOf(piece), 0),
-        isSpared: outrun.has(source),
+        isSpared: outpaced.has(source),
         run,
       };
     });
-    await sideBySide(transfers, of.signal);
-    return good;
+    await sideBySide(transfers, job.signal);
+    return delivered;
   }
 
   /** Returns the missing pieces, and completes large blobs of which all parts have arrived. */
-  async #wanted({ pieces, missing }: Together): Promise<readonly Lacking[]> {
-    const wanted: Lacking[] = [];
-    const arrived = new Map<Digest, Parted>();
-    const lacking = new Set<Digest>();
-    for (const [piece, one] of pieces.entries()) {
-      const { digest, part } = one;
+  async #missingPieces({ pieces, missing }: Together): Promise<readonly MissingPiece[]> {
+    const wanted: MissingPiece[] = [];
+    const chunkedBlobs = new Map<Digest, Parted>();
+    const incomplete = new Set<Digest>();
+    for (const [piece, entry] of pieces.entries()) {
+      const { digest, part } = entry;
       if (!missing.has(digest)) continue;
-      if (part !== undefined) arrived.set(digest, part.blob);
-      if (part !== undefined && this.#isHere(part)) continue;
-      wanted.push({ piece, size: weightOf(one) });
-      lacking.add(digest);
+      if (part !== undefined) chunkedBlobs.set(digest, part.blob);
+      if (part !== undefined && this.#canSkip(part)) continue;
+      wanted.push({ piece, size: weightOf(entry) });
+      incomplete.add(digest);
     }
-    for (const [digest, blob] of arrived)
-      if (!lacking.has(digest) && (await this.#arriving.finish(blob))) missing.delete(digest);
+    for (const [digest, blob] of chunkedBlobs)
+      if (!incomplete.has(digest) && (await this.#chunked.finish(blob))) missing.delete(digest);
     return wanted;
   }
 
   /** Whether a part needs no fetching. That includes parts of blobs that can be fetched only as a whole. */
-  #isHere({ blob, start, end }: Part): boolean {
-    return !this.#arriving.isParted(blob) || this.#arriving.has(blob.digest, start, end);
+  #canSkip({ blob, start, end }: Part): boolean {
+    return !this.#chunked.isParted(blob) || this.#chunked.has(blob.digest, start, end);
   }
 
   /** Returns whether the source delivered all pieces. */
@@ -172,56 +175,61 @@ export class ContentSwarm {
     pieces: readonly Piece[],
     { fetch, fetchPart, signal }: Required<Together>,
   ): Promise<boolean> {
-    const whole = pieces.filter(({ part }) => part === undefined);
-    const wanted = new Map(whole.map(({ digest, size }) => [digest, size]));
-    let isGood = whole.length === 0 || ((await fetch(source, wanted, signal)) && wanted.size === 0);
+    const wholeBlobs = pieces.filter(({ part }) => part === undefined);
+    const wanted = new Map(wholeBlobs.map(({ digest, size }) => [digest, size]));
+    let succeeded =
+      wholeBlobs.length === 0 || ((await fetch(source, wanted, signal)) && wanted.size === 0);
     for (const { part } of pieces)
-      if (isGood && part !== undefined) isGood = await fetchPart(source, part, signal);
-    if (isGood) this.#avoided.delivered(source);
-    else this.#avoided.failed(source);
-    return isGood;
+      if (succeeded && part !== undefined) succeeded = await fetchPart(source, part, signal);
+    if (succeeded) this.#backoff.delivered(source);
+    else this.#backoff.failed(source);
+    return succeeded;
   }
 
   /**
    * Asks some sources what they offer: mostly neighbours, and one writer, since writers have the content first. Each is
-   * asked only for what the ones before did not offer, because pieces that are offered and not fetched are withheld
-   * from others. Doubted ones are not asked once another one has offered a whole share.
+   * asked only for what the previous ones did not offer, because pieces that are offered and not fetched are withheld
+   * from other hosts. Suspect sources are skipped once another source has offered a full share.
    */
-  async #holders(
+  async #collectOffers(
     changes: Digest,
-    wanted: readonly Lacking[],
+    wanted: readonly MissingPiece[],
     {
       share,
-      isDoubted,
-    }: { readonly share: number; readonly isDoubted: (source: string) => boolean },
+      isSuspect,
+    }: { readonly share: number; readonly isSuspect: (source: string) => boolean },
   ): Promise<readonly Holder[]> {
-    const isGood = (source: string): boolean => !this.#avoided.has(source);
-    const near = this.#random.shuffled(this.#sources.near().filter(isGood));
-    const anchors = this.#random.shuffled(this.#sources.anchors().filter(isGood));
-    const asked = [...new Set([...anchors.slice(0, 1), ...near, ...anchors])].slice(0, askedAtOnce);
-    const inTurn = this.#random
-      .shuffled(asked)
-      .toSorted((a, b) => Number(isDoubted(a)) - Number(isDoubted(b)));
-    let lacking = wanted;
+    const isAvailable = (source: string): boolean => !this.#backoff.has(source);
+    const neighbours = this.#random.shuffled(this.#sources.near().filter(isAvailable));
+    const writers = this.#random.shuffled(this.#sources.anchors().filter(isAvailable));
+    const candidates = [...new Set([...writers.slice(0, 1), ...neighbours, ...writers])].slice(
+      0,
+      sourcesPerRound,
+    );
+    const ordered = this.#random
+      .shuffled(candidates)
+      .toSorted((a, b) => Number(isSuspect(a)) - Number(isSuspect(b)));
+    let remaining = wanted;
     const holders: Holder[] = [];
     let hasShare = false;
-    for (const source of inTurn) {
-      if (lacking.length === 0 || (hasShare && isDoubted(source))) break;
-      const bits = await this.#offers(source, changes, lacking);
-      const all = bits === undefined ? [] : lacking.filter(({ piece }) => hasBit(bits, piece));
-      // A source that offers everything may deliver nothing, so it is asked for no more than an honest one offers.
-      const { offered, isFull } = shareAmong(all, share, this.#random);
-      hasShare ||= isFull && !isDoubted(source);
-      lacking = lacking.filter(({ piece }) => !offered.has(piece));
+    for (const source of ordered) {
+      if (remaining.length === 0 || (hasShare && isSuspect(source))) break;
+      const bits = await this.#requestOffer(source, changes, remaining);
+      const available =
+        bits === undefined ? [] : remaining.filter(({ piece }) => hasBit(bits, piece));
+      // A source that offers everything may deliver nothing, so request no more than an honest source would offer.
+      const { offered, isFull } = pickShare(available, share, this.#random);
+      hasShare ||= isFull && !isSuspect(source);
+      remaining = remaining.filter(({ piece }) => !offered.has(piece));
       holders.push({ source, has: (piece) => offered.has(piece) });
     }
     return holders;
   }
 
-  async #offers(
+  async #requestOffer(
     source: string,
     changes: Digest,
-    wanted: readonly Lacking[],
+    wanted: readonly MissingPiece[],
   ): Promise<Uint8Array | undefined> {
     const last = wanted.at(-1)?.piece ?? 0;
     const bits = new Uint8Array(1 + (last >> 3));
@@ -233,29 +241,29 @@ export class ContentSwarm {
       timeoutMs,
       reach: this.#sources.reach,
     }).catch(() => {
-      this.#avoided.failed(source);
+      this.#backoff.failed(source);
       return undefined;
     });
   }
 }
 
-/** Chooses a run of pieces from a random place on, up to the one that fills the share. */
-function shareAmong(
-  pieces: readonly Lacking[],
+/** Picks consecutive pieces from a random position on, up to the one that fills the share. */
+function pickShare(
+  pieces: readonly MissingPiece[],
   share: number,
   random: Prng,
 ): { readonly offered: ReadonlySet<number>; readonly isFull: boolean } {
-  // An honest offer exceeds the share by one piece at most. It is taken whole, since its source counts it as given.
-  const all = pieces.reduce((sum, { size }) => sum + size, 0);
+  // An honest offer exceeds the share by one piece at most. Accept all of it, since its source counts it as handed out.
+  const totalSize = pieces.reduce((sum, { size }) => sum + size, 0);
   const largest = pieces.reduce((most, { size }) => Math.max(most, size), 0);
-  if (all - largest < share)
-    return { offered: new Set(pieces.map(({ piece }) => piece)), isFull: all >= share };
+  if (totalSize - largest < share)
+    return { offered: new Set(pieces.map(({ piece }) => piece)), isFull: totalSize >= share };
   const from = random.below(pieces.length);
   const offered = new Set<number>();
-  for (let [i, left] = [from, share]; left > 0; i++) {
-    const { piece, size } = pieces[i % pieces.length] as Lacking;
+  for (let [i, remaining] = [from, share]; remaining > 0; i++) {
+    const { piece, size } = pieces[i % pieces.length] as MissingPiece;
     offered.add(piece);
-    left -= size;
+    remaining -= size;
   }
   return { offered, isFull: true };
 }

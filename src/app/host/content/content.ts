@@ -16,26 +16,26 @@ import { basesOf, needsOf, noBases, type Origin, type Wanted } from "./wanted.ts
 
 const always = (): boolean => true;
 
-const completeKept = 1024;
+const completeMax = 1024;
 /** Fetches the content of updates: their change lists, and the blobs that these name. */
 export class ContentFetcher {
   readonly #blobs: BlobStore;
   readonly #fetcher: BlobFetcher;
   /**
-   * Bound: lists of pending updates (`broughtBytesMax` per publisher at once) and of published ones; ends when nobody
-   * needs it.
+   * Fetches in progress. Bound: the change lists of published updates, and of pending ones up to `fetchingBytesMax` per
+   * publisher; a fetch ends when no caller needs it.
    */
   readonly #running = new Map<Digest, Promise<EncodedChanges | undefined>>();
-  /** Change lists whose content was complete. Bound: `completeKept` (1024) change lists; the oldest is dropped. */
+  /** Change lists whose content is known to be complete. Bound: `completeMax` (1024); the oldest is evicted. */
   readonly #complete = new Set<Digest>();
   readonly lists: ChangeLists;
-  /** Large blobs that arrive in parts. Others can fetch these parts already. */
+  /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
   readonly arriving: ArrivingBlobs;
 
-  constructor(parts: FetcherParts) {
-    this.#blobs = parts.blobs;
-    this.#fetcher = new BlobFetcher(parts);
-    this.lists = new ChangeLists(parts.blobs);
+  constructor(deps: FetcherParts) {
+    this.#blobs = deps.blobs;
+    this.#fetcher = new BlobFetcher(deps);
+    this.lists = new ChangeLists(deps.blobs);
     this.arriving = this.#fetcher.arriving;
   }
 
@@ -55,28 +55,29 @@ export class ContentFetcher {
   }
 
   /**
-   * Makes sure that a change list and every needed blob that it names are stored. Returns false if it was stopped
-   * before.
+   * Ensures that a change list and every needed blob that it names are stored. Returns false if the fetcher was stopped
+   * first.
    */
-  async complete(ref: ChangesRef, from: Origin): Promise<boolean> {
-    return this.#complete.has(ref.digest) || (await this.ensure(ref, from)) !== undefined;
+  async complete(ref: ChangesRef, hints: Origin): Promise<boolean> {
+    return this.#complete.has(ref.digest) || (await this.ensure(ref, hints)) !== undefined;
   }
 
   /**
    * Returns a change list once it and every needed blob that it names are durable; `undefined` if it was stopped, or
    * the content is not wanted any more.
    */
-  async ensure(ref: ChangesRef, from: Origin = {}): Promise<EncodedChanges | undefined> {
-    const { isWanted = always } = from;
+  async ensure(ref: ChangesRef, hints: Origin = {}): Promise<EncodedChanges | undefined> {
+    const { isWanted = always } = hints;
     while (isWanted() && !this.isStopped) {
       let running = this.#running.get(ref.digest);
       if (running === undefined) {
-        running = this.#ensure(ref, from).finally(() => this.#running.delete(ref.digest));
+        running = this.#ensure(ref, hints).finally(() => this.#running.delete(ref.digest));
         this.#running.set(ref.digest, running);
       }
-      const bytes = await running;
-      // Otherwise the caller that started it does not want the content any more, and this one continues.
-      if (bytes !== undefined) return this.isStopped ? undefined : bytes;
+      const list = await running;
+      // `undefined` means that the caller that started the fetch no longer wants the content, so this caller restarts
+      // it.
+      if (list !== undefined) return this.isStopped ? undefined : list;
     }
     return undefined;
   }
@@ -88,57 +89,58 @@ export class ContentFetcher {
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint, isWanted });
     if (!isWanted()) return undefined;
     const list = await this.changes(ref, hint).catch((error: unknown) =>
-      this.#unlessStopped(error),
+      this.#rethrowUnlessStopped(error),
     );
     if (list === undefined) return undefined;
     const changes = await runInSlices(list.read());
-    // A malformed list names no blobs. Execution refuses it on every host alike.
+    // A malformed list names no blobs. Execution rejects it on every host alike.
     if (changes.ok) {
       const bases = before === undefined ? noBases : basesOf(changes.value, before);
       const needOf =
         need === undefined ? undefined : await runInSlices(needsOf(changes.value, need));
-      const of = { hint, bases, needOf, isWanted, update: offered(ref, changes.value) };
-      await this.#fetcher.fetch(blobsOf(changes.value), of);
+      const options = { hint, bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
+      await this.#fetcher.fetch(blobsOf(changes.value), options);
       if (!isWanted()) return undefined;
     }
-    if (!this.isStopped) this.#noteComplete(ref.digest);
+    if (!this.isStopped) this.#markComplete(ref.digest);
     return list;
   }
 
   /**
-   * Fetches the content of an update before it is published, as far as some source has it. Returns the change list if
-   * that is stored then. Whatever is still missing is fetched once it is needed.
+   * Prefetches the content of an update before it is published, as far as the sources have it. Returns the change list
+   * if it is stored afterwards. Anything still missing is fetched once it is needed.
    */
   async ahead(
     ref: ChangesRef,
     { before, isWanted, need }: Required<Pick<Origin, "before" | "isWanted" | "need">>,
   ): Promise<EncodedChanges | undefined> {
-    const isList = (): "if-there" => "if-there";
-    await this.#fetcher.fetch([[ref.digest, ref.bytes]], { needOf: isList, isWanted });
+    const ifAvailable = (): "if-there" => "if-there";
+    await this.#fetcher.fetch([[ref.digest, ref.bytes]], { needOf: ifAvailable, isWanted });
     if (!this.#blobs.has(ref.digest)) return undefined;
     const list = await this.lists.read(ref.digest);
     const changes = await runInSlices(list.read());
     if (!changes.ok) return list;
     const bases = before === undefined ? noBases : basesOf(changes.value, before);
-    const wantedOf = need === undefined ? isList : await runInSlices(needsOf(changes.value, need));
-    const needOf = (digest: Digest) => (wantedOf(digest) === "no" ? "no" : "if-there");
-    const of = { bases, needOf, isWanted, update: offered(ref, changes.value) };
-    await this.#fetcher.fetch(blobsOf(changes.value), of);
+    const actualNeed =
+      need === undefined ? ifAvailable : await runInSlices(needsOf(changes.value, need));
+    const needOf = (digest: Digest) => (actualNeed(digest) === "no" ? "no" : "if-there");
+    const options = { bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
+    await this.#fetcher.fetch(blobsOf(changes.value), options);
     return list;
   }
 
-  #noteComplete(digest: Digest): void {
+  #markComplete(digest: Digest): void {
     this.#complete.add(digest);
-    if (this.#complete.size > completeKept)
+    if (this.#complete.size > completeMax)
       for (const oldest of this.#complete) return void this.#complete.delete(oldest);
   }
 
-  #unlessStopped(error: unknown): undefined {
+  #rethrowUnlessStopped(error: unknown): undefined {
     if (this.isStopped) return undefined;
     throw error;
   }
 
-  /** Fetches blobs, as far as some source has them. Returns how many are still missing. */
+  /** Fetches those blobs that some source has. Returns how many are still missing. */
   async ifThere(wanted: ReadonlyMap<Digest, number>): Promise<number> {
     await this.#fetcher.fetch(wanted, { needOf: () => "if-there" });
     return [...wanted.keys()].filter((digest) => !this.#blobs.has(digest)).length;
@@ -149,9 +151,9 @@ export class ContentFetcher {
     await this.#fetcher.fetch(wanted, {});
   }
 
-  /** See {@link BlobFetcher.early}. */
-  early(...asked: Parameters<BlobFetcher["early"]>): Promise<boolean> {
-    return this.#fetcher.early(...asked);
+  /** See {@link BlobFetcher.fetchEarly}. */
+  early(...args: Parameters<BlobFetcher["early"]>): Promise<boolean> {
+    return this.#fetcher.early(...args);
   }
 
   /** Fetches a missing blob that a client requested. */
@@ -160,7 +162,9 @@ export class ContentFetcher {
   }
 }
 
-/** Returns what other hosts need to offer content of an update. If the change list is too long, none of them does. */
-function offered({ digest, bytes }: ChangesRef, changes: ChangeList): Wanted["update"] {
+/**
+ * Describes an update for the swarm. Returns `undefined` if its change list is too long for any host to offer pieces.
+ */
+function swarmUpdate({ digest, bytes }: ChangesRef, changes: ChangeList): Wanted["update"] {
   return bytes <= offeredListBytesMax ? { changes: digest, pieces: piecesOf(changes) } : undefined;
 }

@@ -1,3 +1,14 @@
+/**
+ * Fetches the content of updates from other hosts, verifies it by digest, and offers it to them in turn.
+ *
+ * Read `content-fetcher.ts` first. `Completion` drives it for each new height, and `ChangeLists` caches change lists.
+ * `BlobFetcher` picks sources: first the swarm (`content-swarm.ts`, `offers.ts`), then each source with a short
+ * timeout, then slow sources (`slow-source-budget.ts`). Small blobs come in bulk (`small-content.ts`); large ones
+ * whole or as a delta (`large-content.ts`), or in parts (`chunked-downloads.ts`).
+ *
+ * A *chunk* is the unit of verification, a *part* is eight chunks, and a *piece* is a part or a whole blob.
+ */
+
 export type { PartReader } from "./arriving-blobs.ts";
 export { ChangeLists } from "./change-lists.ts";
 export { Completion } from "./completion.ts";

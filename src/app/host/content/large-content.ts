@@ -8,56 +8,55 @@ import type { Log } from "../telemetry/index.ts";
 import { putSpliced } from "./splice-blob.ts";
 import { type Patience, paceOf } from "./wanted.ts";
 
-/** A change of more bytes is worth fetching from several sources at once. */
-const closeBytes = 4 * 1024 * 1024;
+/** A larger delta is worth fetching from several sources at once. */
+const smallDeltaBytesMax = 4 * 1024 * 1024;
 
-/** A blob that is fetched alone, and a stored one that probably shares most of its bytes. */
-interface Large {
+/**
+ * A blob that is fetched in a request of its own, and its base: a stored blob that probably shares most of its bytes.
+ */
+interface LargeBlob {
   readonly digest: Digest;
   readonly size: number;
   readonly base: Digest | undefined;
-  /** Owner of its unfinished file, if that is not the usual one. */
+  /** Owner name of its partial file, if that is not the default. */
   readonly by?: string;
 }
 
 /** Bytes of a blob from `start` to `end`, exclusive. */
-interface Part extends Patience {
+interface RangeRequest extends Patience {
   readonly start: number;
   readonly end: number;
 }
 
-const nameOf = (source: string, { digest, size }: Omit<Large, "base">): string =>
+const transferKey = (source: string, { digest, size }: Omit<LargeBlob, "base">): string =>
   `${digest} ${size} ${source}`;
 
-/** Fetches large blobs, one request each. It resumes interrupted transfers, and fetches only what changed if it can. */
+/** Fetches large blobs, one request each. It resumes interrupted transfers, and fetches only the delta if it can. */
 export class LargeContent {
   readonly #blobs: BlobStore;
   readonly #intake: Pick<BlobStore, "putLarge">;
   readonly #log: Log;
   readonly #onBytes: (source: string, bytes: number) => void;
   readonly #signal: AbortSignal;
-  readonly #reach: Reach | undefined;
+  readonly #ssrfGuard: Reach | undefined;
+  /** Transfers in progress. Bound: two per update that is being fetched; an entry is removed when its transfer ends. */
+  readonly #inFlight = new Map<Digest, Promise<void>>();
   /**
-   * Transfers in progress. Bound: two per update that is being fetched or completed (`twoAtOnce`); ends with the
-   * transfer.
+   * Blob and source → transfer for an update that is not ordered yet. Bound: the eight concurrent fetch requests that
+   * `app/host/publishing` allows; an entry is removed when its transfer ends.
    */
-  readonly #coming = new Map<Digest, Promise<void>>();
-  /**
-   * Blob and source → transfer for an update that is not ordered yet. Bound: `fetchedMax` (8) of
-   * `app/host/publishing/fetch-desk.ts`; ends with the transfer.
-   */
-  readonly #early = new Map<string, Promise<void>>();
+  readonly #earlyTransfers = new Map<string, Promise<void>>();
 
   constructor(options: {
     readonly blobs: BlobStore;
-    /** Stores whole blobs in the place of `blobs`. */
+    /** If set, it stores whole blobs instead of `blobs`. */
     readonly intake?: Pick<BlobStore, "putLarge">;
     readonly log: Log;
     readonly onBytes: (source: string, bytes: number) => void;
     readonly signal: AbortSignal;
     readonly reach?: Reach | undefined;
   }) {
-    this.#reach = options.reach;
+    this.#ssrfGuard = options.reach;
     this.#blobs = options.blobs;
     this.#intake = options.intake ?? options.blobs;
     this.#log = options.log;
@@ -66,104 +65,104 @@ export class LargeContent {
   }
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
-  async fetch(source: string, blob: Large, patience: Patience): Promise<void> {
-    await this.#early.get(nameOf(source, blob))?.catch((error: unknown) => {
-      // A source that drips would take as long again.
+  async fetch(source: string, blob: LargeBlob, timeouts: Patience): Promise<void> {
+    await this.#earlyTransfers.get(transferKey(source, blob))?.catch((error: unknown) => {
+      // A second attempt at a trickling source would take just as long.
       if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
     });
-    return this.#alone(blob.digest, () => this.#load(source, blob, patience));
+    return this.#runExclusive(blob.digest, () => this.#download(source, blob, timeouts));
   }
 
   /**
-   * Fetches a blob before its update is ordered. The source may cheat, so no other source's transfer waits for this one,
-   * or continues its bytes.
+   * Fetches a blob before its update is ordered. The source may be dishonest, so no transfer from another source waits
+   * for this one or resumes its partial file.
    */
   async early(
     source: string,
-    blob: Omit<Large, "base"> & { readonly by: string },
+    blob: Omit<LargeBlob, "base"> & { readonly by: string },
     timeoutMs: number,
   ): Promise<void> {
-    const name = nameOf(source, blob);
-    const running = this.#early.get(name);
+    const key = transferKey(source, blob);
+    const running = this.#earlyTransfers.get(key);
     if (running !== undefined) return running;
-    if (this.#blobs.has(blob.digest) || this.#coming.has(blob.digest)) return;
-    // No two transfers share a partial file: one that ends would remove that of the other.
-    const own = { ...blob, base: undefined, by: `${blob.by}size${blob.size}` };
-    const load = async (): Promise<void> => {
+    if (this.#blobs.has(blob.digest) || this.#inFlight.has(blob.digest)) return;
+    // No two transfers share a partial file: the first to end would remove the other's.
+    const partial = { ...blob, base: undefined, by: `${blob.by}size${blob.size}` };
+    const download = async (): Promise<void> => {
       try {
-        await this.#load(source, own, { timeoutMs });
+        await this.#download(source, partial, { timeoutMs });
       } finally {
-        await this.#blobs.removePartial(own);
+        await this.#blobs.removePartial(partial);
       }
     };
-    const coming = load().finally(() => this.#early.delete(name));
-    this.#early.set(name, coming);
-    await coming;
+    const transfer = download().finally(() => this.#earlyTransfers.delete(key));
+    this.#earlyTransfers.set(key, transfer);
+    await transfer;
   }
 
-  /** Fetches a blob only if the source has all of it, and it differs little from its base. */
-  fetchIfClose(source: string, blob: Large, patience: Patience): Promise<void> {
+  /** Fetches a blob as a delta, only if the source has all of it and it differs little from its base. */
+  fetchIfClose(source: string, blob: LargeBlob, timeouts: Patience): Promise<void> {
     const { digest, base } = blob;
     if (base === undefined) return Promise.resolve();
-    return this.#alone(digest, async () => {
-      const how = { ...patience, base, changedMax: closeBytes };
-      await this.#fetchChanged(source, blob, how).catch((error: unknown) => {
+    return this.#runExclusive(digest, async () => {
+      const options = { ...timeouts, base, changedMax: smallDeltaBytesMax };
+      await this.#fetchDelta(source, blob, options).catch((error: unknown) => {
         if (!(error instanceof ServerError) || error.status !== 404) throw error;
       });
     });
   }
 
-  async #alone(digest: Digest, load: () => Promise<void>): Promise<void> {
-    await this.#coming.get(digest)?.catch(() => undefined);
-    if (this.#blobs.has(digest) || this.#coming.has(digest)) return;
-    const coming = load().finally(() => this.#coming.delete(digest));
-    this.#coming.set(digest, coming);
-    await coming;
+  async #runExclusive(digest: Digest, download: () => Promise<void>): Promise<void> {
+    await this.#inFlight.get(digest)?.catch(() => undefined);
+    if (this.#blobs.has(digest) || this.#inFlight.has(digest)) return;
+    const transfer = download().finally(() => this.#inFlight.delete(digest));
+    this.#inFlight.set(digest, transfer);
+    await transfer;
   }
 
-  async #load(source: string, blob: Large, patience: Patience): Promise<void> {
+  async #download(source: string, blob: LargeBlob, timeouts: Patience): Promise<void> {
     const { base, ...whole } = blob;
     const { digest, size, by } = whole;
     const offset = await this.#blobs.partialSize(digest, by);
     if (
       offset === 0 &&
       base !== undefined &&
-      (await this.#fetchChanged(source, blob, { ...patience, base }))
+      (await this.#fetchDelta(source, blob, { ...timeouts, base }))
     )
       return;
-    const part = { ...patience, start: offset, end: size };
-    const { body, from } = await this.#bytesFrom(source, blob, part);
+    const range = { ...timeouts, start: offset, end: size };
+    const { body, from } = await this.#requestRange(source, blob, range);
     await this.#intake
-      .putLarge({ ...whole, offset: from }, steadily(lent(body), paceOf(patience, "large")))
+      .putLarge({ ...whole, offset: from }, steadily(lent(body), paceOf(timeouts, "large")))
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
   }
 
   /**
-   * Fetches only what differs from a stored blob. Returns false if nothing is shared, or if the source's checksums were
-   * wrong. Rejects if the source has no checksums: it does not have the blob yet, and asking for the whole could still
-   * succeed a moment later and transfer all of it.
+   * Fetches only the delta against a stored blob. Returns false if they share nothing, or if the source's checksums
+   * were wrong. Rejects if the source has no checksums: it does not have the blob yet, and a request for the whole blob
+   * could succeed a moment later and transfer all of it.
    */
-  async #fetchChanged(
+  async #fetchDelta(
     source: string,
     { digest, size }: { readonly digest: Digest; readonly size: number },
     {
       base,
       changedMax = size - 1,
-      ...patience
+      ...timeouts
     }: { readonly base: Digest; readonly changedMax?: number } & Patience,
   ): Promise<boolean> {
-    const asked = { signal: this.#signal, ...patience, reach: this.#reach };
-    const [sums, baseSize] = [await askSums(source, digest, asked), this.#blobs.size(base)];
+    const options = { signal: this.#signal, ...timeouts, reach: this.#ssrfGuard };
+    const [sums, baseSize] = [await askSums(source, digest, options), this.#blobs.size(base)];
     if (sums?.size !== size || baseSize === undefined) return false;
     const { prefix, suffix } =
       statedOverlap(sums, { digest: base, size: baseSize }) ??
-      (await overlapOf(sums, { size: baseSize, read: intoOneRoom(this.#blobs, base) }));
+      (await overlapOf(sums, { size: baseSize, read: reusingReader(this.#blobs, base) }));
     if (prefix + suffix === 0 || size - prefix - suffix > changedMax) return false;
     const end = size - suffix;
     const middle =
       end > prefix
-        ? (await this.#bytesFrom(source, { digest, size }, { ...patience, start: prefix, end }))
+        ? (await this.#requestRange(source, { digest, size }, { ...timeouts, start: prefix, end }))
             .body
         : Readable.from([]);
     try {
@@ -171,13 +170,13 @@ export class LargeContent {
       await putSpliced(
         this.#blobs,
         { digest, size, offset: 0, splice },
-        steadily(middle, paceOf(patience, "large")),
+        steadily(middle, paceOf(timeouts, "large")),
       );
       this.#onBytes(source, end - prefix);
       return true;
     } catch (error) {
       if (!(error instanceof BlobError)) throw error;
-      this.#log.debug({ source, digest }, "content: the changed part did not fit the stored blob");
+      this.#log.debug({ source, digest }, "content: the delta does not apply to the stored blob");
       return false;
     } finally {
       middle.destroy();
@@ -186,34 +185,35 @@ export class LargeContent {
 
   /**
    * Requests the bytes of a blob from `start` to `end`. A source that ignores ranges sends all of it. A source that is
-   * too slow is cut off, and the next one continues where it ended. The caller must destroy the body.
+   * too slow is aborted, and the next one resumes at that offset. The caller must destroy the body.
    */
-  async #bytesFrom(
+  async #requestRange(
     source: string,
     { digest, size }: { readonly digest: Digest; readonly size: number },
-    { start, end, timeoutMs, signal = this.#signal }: Part,
+    { start, end, timeoutMs, signal = this.#signal }: RangeRequest,
   ): Promise<{ readonly body: IncomingMessage; readonly from: number }> {
-    const isPart = (start > 0 && start < size) || end < size;
-    const headers: Record<string, string> = isPart ? { range: `bytes=${start}-${end - 1}` } : {};
+    const isRange = (start > 0 && start < size) || end < size;
+    const headers: Record<string, string> = isRange ? { range: `bytes=${start}-${end - 1}` } : {};
     const { body, statusCode } = await ask(`${source}/.smalti/blob/sha256/${digest}`, {
       headers,
-      ...{ timeoutMs, signal },
-      reach: this.#reach,
+      timeoutMs,
+      signal,
+      reach: this.#ssrfGuard,
     });
-    return { body, from: isPart && statusCode === 206 ? start : 0 };
+    return { body, from: isRange && statusCode === 206 ? start : 0 };
   }
 }
 
-/** Reads ranges of a blob, each into the memory of the one before. */
-function intoOneRoom(blobs: BlobStore, digest: Digest): ReadLocal {
-  let room = Buffer.alloc(0);
+/** Returns a reader for ranges of a blob. Each read overwrites the buffer of the previous one. */
+function reusingReader(blobs: BlobStore, digest: Digest): ReadLocal {
+  let buffer = Buffer.alloc(0);
   return async (start, end) => {
-    if (room.length < end - start) room = Buffer.allocUnsafe(end - start);
+    if (buffer.length < end - start) buffer = Buffer.allocUnsafe(end - start);
     let length = 0;
     for await (const piece of blobs.lend(digest, { start, end, isAhead: false })) {
-      room.set(piece, length);
+      buffer.set(piece, length);
       length += piece.length;
     }
-    return room.subarray(0, length);
+    return buffer.subarray(0, length);
   };
 }

@@ -1,32 +1,32 @@
 import type { Digest } from "../../../core/base/index.ts";
 
-/** Lost blobs that are fetched at the same time. */
+/** The number of lost blobs that are fetched concurrently. */
 const fetchingMax = 64;
 /** Time after which a blob that no host has is given up, milliseconds. */
-const fetchingMs = 30_000;
+const fetchTimeoutMs = 30_000;
 
-interface Lost {
+interface LostBlob {
   readonly digest: Digest;
   readonly size: number;
 }
 
-/** Fetches blobs from other hosts that a client requested and the disk lost, or never had. */
+/** Fetches a blob from other hosts when a client requests it and the local disk has lost it, or never had it. */
 export class LostBlobs {
-  /** Bound: `fetchingMax` (64); a later request for another blob starts its fetch again. */
+  /** Bound: `fetchingMax` (64). A blob beyond that is fetched when a client requests it again. */
   readonly #fetching = new Set<Digest>();
-  readonly #fetch: (blob: Lost, isWanted: () => boolean) => Promise<void>;
+  readonly #fetch: (blob: LostBlob, isWanted: () => boolean) => Promise<void>;
 
-  constructor(fetch: (blob: Lost, isWanted: () => boolean) => Promise<void>) {
+  constructor(fetch: (blob: LostBlob, isWanted: () => boolean) => Promise<void>) {
     this.#fetch = fetch;
   }
 
   /** Starts to fetch a blob. Returns false if that is in progress, or if too many are; the next request tries again. */
-  want(blob: Lost): boolean {
+  want(blob: LostBlob): boolean {
     const { digest } = blob;
     if (this.#fetching.has(digest) || this.#fetching.size >= fetchingMax) return false;
     this.#fetching.add(digest);
-    const untilMs = performance.now() + fetchingMs;
-    void this.#fetch(blob, () => performance.now() < untilMs).finally(() =>
+    const deadlineMs = performance.now() + fetchTimeoutMs;
+    void this.#fetch(blob, () => performance.now() < deadlineMs).finally(() =>
       this.#fetching.delete(digest),
     );
     return true;

@@ -1,11 +1,11 @@
 import type { Digest, Steps } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 
-/** What a host lacks of the blobs that an update names. */
+/** The blobs of an update that a host does not have. */
 export interface MissingBlobs {
-  /** Digest → size in bytes, as the update says. */
+  /** Digest → size in bytes, as the update claims. */
   readonly missing: Map<Digest, number>;
-  /** A stored blob whose size differs from what the update says: no host can ever complete such an update. */
+  /** A stored blob whose size differs from the update's claim. No host can ever complete such an update. */
   readonly mismatch:
     | { readonly digest: Digest; readonly said: number; readonly stored: number }
     | undefined;
@@ -19,22 +19,23 @@ export interface MissingBlobs {
  */
 export function* missingBlobs(
   store: Pick<BlobStore, "size">,
-  named: Iterable<readonly [Digest, number]>,
+  blobs: Iterable<readonly [Digest, number]>,
   {
     from = 0,
     limit = Number.POSITIVE_INFINITY,
   }: { readonly from?: number; readonly limit?: number } = {},
 ): Steps<MissingBlobs> {
   const missing = new Map<Digest, number>();
-  let [place, completeUntil] = [0, from];
-  for (const [digest, said] of named) {
+  let [position, completeUntil] = [0, from];
+  for (const [digest, claimed] of blobs) {
     if (missing.size >= limit) break;
-    if (place++ < from) continue;
+    if (position++ < from) continue;
     yield 1;
     const stored = store.size(digest);
-    if (stored === undefined) missing.set(digest, said);
-    else if (stored !== said) return { missing, mismatch: { digest, said, stored }, completeUntil };
-    else if (missing.size === 0) completeUntil = place;
+    if (stored === undefined) missing.set(digest, claimed);
+    else if (stored !== claimed)
+      return { missing, mismatch: { digest, said: claimed, stored }, completeUntil };
+    else if (missing.size === 0) completeUntil = position;
   }
   return { missing, mismatch: undefined, completeUntil };
 }

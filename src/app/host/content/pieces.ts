@@ -2,13 +2,13 @@ import { type Digest, limits } from "../../../core/base/index.ts";
 import type { ChangeList } from "../../../core/mirror/index.ts";
 
 /**
- * Size of the parts of large blobs that are offered and requested separately, bytes. They consist of whole chunks.
- * No request may ask for more.
+ * Size of the parts of large blobs that are offered and requested separately, bytes. A part consists of whole chunks.
+ * It is also the limit for one request.
  */
 export const partBytes: number = 8 * limits.blobChunkBytes;
-/** One offer is this share of an update, in whole parts: at least one, and at most so many. */
-const share = { ofAll: 1 / 4, partsMax: 4 };
-/** If an update had more pieces than this, its large blobs are not split into parts. */
+/** One offer covers this fraction of an update, in whole parts: at least one, and at most `partsMax`. */
+const share = { fraction: 1 / 4, partsMax: 4 };
+/** If an update would have more pieces than this, its large blobs are not split into parts. */
 const piecesMax = 65_536;
 
 /** The unit in which the content of an update is offered and requested: a blob, or a part of one. */
@@ -29,7 +29,7 @@ export interface Part {
 export interface Parted {
   readonly digest: Digest;
   readonly size: number;
-  /** Digest of the list of its chunks, according to the publisher of the update. */
+  /** Digest of its chunk list, as the publisher of the update claims. */
   readonly chunks: Digest;
 }
 
@@ -55,16 +55,20 @@ export function* partsOf(blob: Parted): Generator<Part> {
     yield { blob, start, end: Math.min(blob.size, start + partBytes) };
 }
 
-/** Returns what a piece counts for in an offer, in bytes. Tiny ones take time by their number. */
+/** Returns the weight of a piece in an offer, in bytes. Tiny pieces have a minimum, because each one costs time. */
 export function weightOf({ size }: Piece): number {
   return Math.max(size, 4096);
 }
 
-/** Returns the weight of an update that one host offers to another at a time, which gets the rest from others. */
+/**
+ * Returns the share of an update, by weight, that one host offers to another at a time. The rest comes from other
+ * hosts.
+ */
 export function shareOf(pieces: readonly Piece[]): number {
-  const all = pieces.reduce((sum, piece) => sum + weightOf(piece), 0);
+  const totalWeight = pieces.reduce((sum, piece) => sum + weightOf(piece), 0);
   return (
-    partBytes * Math.max(1, Math.min(share.partsMax, Math.floor((share.ofAll * all) / partBytes)))
+    partBytes *
+    Math.max(1, Math.min(share.partsMax, Math.floor((share.fraction * totalWeight) / partBytes)))
   );
 }
 

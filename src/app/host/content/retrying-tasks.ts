@@ -3,41 +3,44 @@ import type { Signal } from "../../shared/async/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { WrongSizeError } from "./wanted.ts";
 
-/** Pause before work is tried again, milliseconds. It doubles with each failure. */
+/** Backoff before a task is retried, milliseconds. It doubles with each failure. */
 const retryMs = { first: 500, longest: 30_000 };
 
-interface ErrandParts {
+interface RetryingTasksDeps {
   readonly news: Signal;
   readonly log: Log;
-  /** Ends the host. */
+  /** Shuts the host down. */
   readonly fatal: (error: unknown) => void;
 }
 
-/** Does work beside the loop that may fail for a while, such as fetching what no host has yet. */
+/**
+ * Runs background tasks that may fail for a while, such as a fetch that no host can serve yet, and retries them with
+ * exponential backoff.
+ */
 export class Errands {
-  readonly #of: ErrandParts;
+  readonly #deps: RetryingTasksDeps;
 
-  constructor(of: ErrandParts) {
-    this.#of = of;
+  constructor(deps: RetryingTasksDeps) {
+    this.#deps = deps;
   }
 
   /**
-   * Does work, and retries it until it succeeds or the news end. A storage error ends the host instead. An update with
-   * wrong sizes is given up, since it can never be complete. News does not shorten the pauses: a busy network has some in
-   * every round.
+   * Retries `work` until it succeeds or the notifier is closed. A storage error shuts the host down instead. An update
+   * with wrong sizes is abandoned, since it can never be complete. Notifications do not shorten the backoff: a busy
+   * network has some in every round.
    */
-  async run(what: string, work: () => Promise<void>): Promise<void> {
-    const { news, log, fatal } = this.#of;
+  async run(description: string, work: () => Promise<void>): Promise<void> {
+    const { news: notifier, log, fatal } = this.#deps;
     let waitMs = retryMs.first;
-    while (!news.isClosed) {
+    while (!notifier.isClosed) {
       try {
         return await work();
       } catch (error) {
-        if (news.isClosed) return;
-        log.error({ reason: String(error) }, `cannot ${what}`);
+        if (notifier.isClosed) return;
+        log.error({ reason: String(error) }, `cannot ${description}`);
         if (error instanceof StorageError) return fatal(error);
         if (error instanceof WrongSizeError) return;
-        await news.until(() => news.isClosed, { ms: waitMs });
+        await notifier.until(() => notifier.isClosed, { ms: waitMs });
         waitMs = Math.min(2 * waitMs, retryMs.longest);
       }
     }

@@ -3,61 +3,64 @@ import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { ask, drop } from "../../shared/http/index.ts";
 
-/** Interval at which the other sources are asked, and how long each may take to answer, milliseconds. */
-const lookMs = 1000;
-const firstTurnMs = 1000;
+/** Interval at which the other sources are polled, and the timeout of each poll, milliseconds. */
+const pollMs = 1000;
+const firstBudgetMs = 1000;
 
 /**
- * Gives slow sources their turns for the content of one update. A slow source may be cheating, and so may one that says it
- * has the content too. Each turn is therefore twice as long as the one before: an honest source soon gets enough time.
+ * Limits the time that a slow source gets for the content of one update while other sources claim to have it. Either
+ * side may be dishonest. So the budget doubles each time it runs out, and an honest source soon gets enough time.
  */
 export class Turns {
   readonly #blobs: Pick<BlobStore, "has">;
   readonly #sources: () => readonly string[];
-  /** Source → length of its last turn that ended early, milliseconds. Bound: one transfer: the sources. */
-  readonly #lastMs = new Map<string, number>();
-  #turnMs = firstTurnMs;
+  /**
+   * Source → the last budget that it used up, milliseconds. Bound: one entry per source, for the duration of one fetch.
+   */
+  readonly #lastBudgetMs = new Map<string, number>();
+  #budgetMs = firstBudgetMs;
 
   constructor(blobs: Pick<BlobStore, "has">, sources: () => readonly string[]) {
     this.#blobs = blobs;
     this.#sources = sources;
   }
 
-  /** Orders sources by when their turn last ended early. Those whose turn never did come first. */
+  /** Orders sources by when they last used up their budget. Those that never did come first. */
   order(sources: readonly string[]): readonly string[] {
-    const lastOf = (source: string): number => this.#lastMs.get(source) ?? 0;
-    return sources.toSorted((a, b) => lastOf(a) - lastOf(b));
+    const lastBudget = (source: string): number => this.#lastBudgetMs.get(source) ?? 0;
+    return sources.toSorted((a, b) => lastBudget(a) - lastBudget(b));
   }
 
   /**
-   * Resolves once the first of the missing blobs is stored here, or the turn of `source` has passed and another source
-   * says that it has that blob. Rejects when `signal` aborts.
+   * Resolves once the first of the missing blobs is stored locally, or once `source` has used up its budget and another
+   * source claims to have that blob. Rejects when `signal` aborts.
    */
   async untilOver(
     source: string,
     missing: ReadonlyMap<Digest, number>,
     signal: AbortSignal,
   ): Promise<void> {
-    for (let tookMs = lookMs; ; tookMs += lookMs) {
-      await sleep(lookMs, undefined, { signal });
+    for (let elapsedMs = pollMs; ; elapsedMs += pollMs) {
+      await sleep(pollMs, undefined, { signal });
       const [digest] = missing.keys();
       if (digest === undefined || this.#blobs.has(digest)) return;
-      const others = tookMs < this.#turnMs ? [] : this.#sources().filter((one) => one !== source);
-      if (await isAtAny(others, digest, signal)) break;
+      const others =
+        elapsedMs < this.#budgetMs ? [] : this.#sources().filter((other) => other !== source);
+      if (await anySourceHas(others, digest, signal)) break;
     }
-    this.#lastMs.set(source, this.#turnMs);
-    this.#turnMs *= 2;
+    this.#lastBudgetMs.set(source, this.#budgetMs);
+    this.#budgetMs *= 2;
   }
 }
 
-function isAtAny(
+function anySourceHas(
   sources: readonly string[],
   digest: Digest,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const how = { method: "HEAD", timeoutMs: lookMs, signal } as const;
+  const options = { method: "HEAD", timeoutMs: pollMs, signal } as const;
   const claims = sources.map(async (source) => {
-    drop((await ask(`${source}/.smalti/blob/sha256/${digest}`, how)).body);
+    drop((await ask(`${source}/.smalti/blob/sha256/${digest}`, options)).body);
     return true;
   });
   return Promise.any(claims).catch(() => false);

@@ -3,8 +3,8 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 import { askBulk, groupsOf, type Reach } from "../../shared/http/index.ts";
 import { checkSize, isOwnFault, type Patience, paceOf } from "./wanted.ts";
 
-const bulkCount = 512;
-const bulkParallel = 3;
+const blobsPerRequest = 512;
+const concurrentRequests = 3;
 const storeBatchBytes = 4 * 1024 * 1024;
 
 interface SmallFetch extends Patience {
@@ -15,55 +15,57 @@ interface SmallFetch extends Patience {
 export class SmallContent {
   readonly #blobs: BlobStore;
   readonly #onBytes: (source: string, bytes: number) => void;
-  readonly #reach: Reach | undefined;
+  readonly #ssrfGuard: Reach | undefined;
 
   constructor(options: {
     readonly blobs: BlobStore;
     readonly onBytes: (source: string, bytes: number) => void;
     readonly reach: Reach | undefined;
   }) {
-    this.#reach = options.reach;
+    this.#ssrfGuard = options.reach;
     this.#blobs = options.blobs;
     this.#onBytes = options.onBytes;
   }
 
   /** Fetches `wanted` blobs from a source. Removes from `missing` those that are durable now. */
-  async fetch(source: string, wanted: readonly Digest[], fetch: SmallFetch): Promise<void> {
-    const groups = groupsOf(wanted, bulkCount);
+  async fetch(source: string, wanted: readonly Digest[], request: SmallFetch): Promise<void> {
+    const groups = groupsOf(wanted, blobsPerRequest);
     const work = async (): Promise<void> => {
-      for (const group of groups) await this.#fetchGroup(source, group, fetch);
+      for (const group of groups) await this.#fetchGroup(source, group, request);
     };
-    const ended = await Promise.allSettled(Array.from({ length: bulkParallel }, work));
-    const failures = ended.flatMap((one) => (one.status === "rejected" ? [one.reason] : []));
+    const results = await Promise.allSettled(Array.from({ length: concurrentRequests }, work));
+    const failures = results.flatMap((result) =>
+      result.status === "rejected" ? [result.reason] : [],
+    );
     if (failures.length > 0) throw failures.find(isOwnFault) ?? failures[0];
   }
 
   async #fetchGroup(
     source: string,
     digests: ReadonlySet<Digest>,
-    { missing, ...patience }: SmallFetch,
+    { missing, ...timeouts }: SmallFetch,
   ): Promise<void> {
     let batch: { digest: Digest; bytes: Uint8Array }[] = [];
     let bytes = 0;
     const store = async (): Promise<void> => {
-      const whole = batch;
+      const items = batch;
       [batch, bytes] = [[], 0];
-      await this.#blobs.putSmall(whole);
-      for (const { digest, bytes: content } of whole) {
+      await this.#blobs.putSmall(items);
+      for (const { digest, bytes: content } of items) {
         checkSize(digest, content.length, missing.get(digest) ?? content.length);
         missing.delete(digest);
       }
     };
-    const asked = { ...patience, pace: paceOf(patience, "short"), reach: this.#reach };
+    const options = { ...timeouts, pace: paceOf(timeouts, "short"), reach: this.#ssrfGuard };
     try {
-      for await (const item of askBulk(source, "blobs", digests, asked)) {
+      for await (const item of askBulk(source, "blobs", digests, options)) {
         batch.push(item);
         bytes += item.bytes.length;
         this.#onBytes(source, item.bytes.length);
         if (bytes >= storeBatchBytes) await store();
       }
     } finally {
-      // Also what a source sent before it failed: on a slow line, no answer may ever be complete.
+      // Also store what a source sent before it failed: on a slow link, no response may ever complete.
       if (batch.length > 0) await store();
     }
   }

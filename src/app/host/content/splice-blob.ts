@@ -1,6 +1,9 @@
 import type { BlobStore, PartialBlob, Splice } from "../../../io/ports/index.ts";
 
-/** Stores a blob that has `middle` between the first and the last bytes of a stored one. See `BlobStore.putLarge`. */
+/**
+ * Stores a blob that consists of the prefix of a stored blob, then `middle`, then that blob's suffix. It is stored as a
+ * recipe (delta) if possible. See `BlobStore.putLarge`.
+ */
 export async function putSpliced(
   blobs: BlobStore,
   { splice, ...blob }: PartialBlob & { readonly splice: Splice },
@@ -10,7 +13,7 @@ export async function putSpliced(
   return isStored ?? blobs.putLarge(blob, spliced(blobs, splice, middle));
 }
 
-/** The pieces are lent (see `BlobStore.lend`). */
+/** Yields borrowed buffers: each is valid only until the next one is requested. */
 async function* spliced(
   blobs: BlobStore,
   { digest, prefix, suffix }: Splice,

@@ -7,13 +7,17 @@ import type { Piece } from "./pieces.ts";
 /** Digest of a blob → digest of a stored one that probably shares most of its bytes. */
 export type Bases = ReadonlyMap<Digest, Digest>;
 
-/** Returns the content of a path before an update, if there was a file. */
+/** Returns the digest of the file at a path before an update, if there was one. */
 export type Before = (tree: string, path: string) => Digest | undefined;
 
-/** Whether this host needs what an update put at a path: always, only if some source has it, or not any more. */
+/**
+ * Whether this host needs the content that an update put at a path: always, only if some source has it, or no longer.
+ */
 export type Need = (tree: string, path: string, digest: Digest) => "yes" | "if-there" | "no";
 
-/** Hints for fetching the content of an update: a source that surely has it, earlier versions, and what is needed. */
+/**
+ * Hints for fetching the content of an update: a source that certainly has it, earlier versions, and what is needed.
+ */
 export interface Origin {
   readonly hint?: string | undefined;
   readonly before?: Before | undefined;
@@ -26,7 +30,7 @@ export interface Origin {
 export interface Wanted {
   readonly isWanted?: (() => boolean) | undefined;
   readonly hint?: string | undefined;
-  /** The change list that names all these blobs, and its pieces, to fetch them together with other hosts. */
+  /** The change list that names all these blobs, and its pieces. If set, they are fetched from the swarm first. */
   readonly update?: { readonly changes: Digest; readonly pieces: readonly Piece[] } | undefined;
   readonly bases?: Bases;
   readonly needOf?: ((digest: Digest) => ReturnType<Need>) | undefined;
@@ -34,11 +38,11 @@ export interface Wanted {
 
 /**
  * After this many rounds without progress, `if-there` blobs are given up, and the others are requested as a whole
- * instead of only their changed parts.
+ * instead of as deltas.
  */
 export const fruitlessMax = 3;
 
-/** Bound: constant: empty. */
+/** Bound: always empty. */
 export const noBases: Bases = new Map();
 
 /** An update states a wrong size for a blob, so no host can ever hold that update. */
@@ -46,27 +50,29 @@ export class WrongSizeError extends Error {
   override readonly name = "WrongSizeError";
 }
 
-export function checkSize(digest: Digest, present: number, said: number): void {
-  if (present === said) return;
-  throw new WrongSizeError(`blob ${digest} has ${present} bytes, but an update states ${said}`);
+export function checkSize(digest: Digest, actual: number, claimed: number): void {
+  if (actual === claimed) return;
+  throw new WrongSizeError(`blob ${digest} has ${actual} bytes, but an update states ${claimed}`);
 }
 
-/** Removes the blobs that are not worth fetching, in steps: to tell that may take a look into a tree. */
+/**
+ * Removes the blobs that are not worth fetching. It works in steps, because each decision may need a lookup in a tree.
+ */
 export function* givingUp(
   missing: Map<Digest, number>,
-  isIdle: (digest: Digest) => boolean,
+  isUnneeded: (digest: Digest) => boolean,
 ): Steps<void> {
   for (const digest of missing.keys()) {
     yield 1;
-    if (isIdle(digest)) missing.delete(digest);
+    if (isUnneeded(digest)) missing.delete(digest);
   }
 }
 
-export function isWorthIt(need: ReturnType<Need>, fruitless: number): boolean {
-  return need === "yes" || (need === "if-there" && fruitless < fruitlessMax);
+export function isWorthIt(need: ReturnType<Need>, failedRounds: number): boolean {
+  return need === "yes" || (need === "if-there" && failedRounds < fruitlessMax);
 }
 
-/** Returns the need of each blob. If it is at several paths, the strongest need of these counts. */
+/** Returns a function that gives the need for each blob. If a blob is at several paths, the strongest need counts. */
 export function* needsOf(
   changes: ChangeList,
   need: Need,
@@ -75,9 +81,9 @@ export function* needsOf(
   for (const { path, leaf } of changes.changes) {
     yield 1;
     if (leaf?.kind !== "file") continue;
-    const known = paths.get(leaf.digest);
-    if (known === undefined) paths.set(leaf.digest, [path]);
-    else known.push(path);
+    const existing = paths.get(leaf.digest);
+    if (existing === undefined) paths.set(leaf.digest, [path]);
+    else existing.push(path);
   }
   return (digest) => {
     const needs = (paths.get(digest) ?? []).map((path) => need(changes.tree, path, digest));
@@ -90,26 +96,28 @@ export function basesOf(changes: ChangeList, before: Before): Bases {
   const bases = new Map<Digest, Digest>();
   for (const { path, leaf } of changes.changes) {
     if (leaf?.kind !== "file" || leaf.size <= limits.packedBlobBytesMax) continue;
-    const old = before(changes.tree, path);
-    if (old !== undefined && old !== leaf.digest) bases.set(leaf.digest, old);
+    const previous = before(changes.tree, path);
+    if (previous !== undefined && previous !== leaf.digest) bases.set(leaf.digest, previous);
   }
   return bases;
 }
 
 /** How long to wait for a source. */
 export interface Patience {
-  /** For so many milliseconds it may be silent. */
+  /** Idle timeout, milliseconds. */
   readonly timeoutMs: number;
-  /** Whether it may also lag behind the usual pace for that long only, because another source may be faster. */
+  /**
+   * If true, the source may also lag behind the minimum rate by only `timeoutMs`, because another one may be faster.
+   */
   readonly isStrict?: boolean;
-  /** Ends the transfer. */
+  /** Aborts the transfer. */
   readonly signal?: AbortSignal;
 }
 
-/** Least pace of a short answer, which has a deadline too, bytes per millisecond. */
+/** Minimum rate of a short response, which also has a deadline, bytes per millisecond. */
 const shortBytesPerMs = 1;
 
-/** The pace that a source must keep. */
+/** Returns the minimum transfer rate that a source must sustain. */
 export function paceOf({ timeoutMs, isStrict = false }: Patience, kind: "large" | "short"): Pace {
   if (isStrict) return { bytesPerMs: leastBytesPerMs, lagMs: timeoutMs };
   return {
@@ -118,7 +126,7 @@ export function paceOf({ timeoutMs, isStrict = false }: Patience, kind: "large" 
   };
 }
 
-/** Whether an error of a transfer is not the fault of its source, so that another one would not help. */
+/** Whether a transfer failed through no fault of its source, so that another source would not help. */
 export function isOwnFault(error: unknown): boolean {
   return error instanceof StorageError || error instanceof WrongSizeError;
 }

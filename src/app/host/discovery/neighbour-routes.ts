@@ -12,56 +12,61 @@ import {
   sendThroughBuffer,
 } from "../gateway/index.ts";
 
-/** Largest exchange, with as many records as it may have, in bytes. */
+/** Size limit of a gossip message with the maximum number of mirror records, bytes. */
 const exchangeBytesMax = 1024 + limits.mirrorRecordsAtOnce * (limits.mirrorRecordBytesMax + 8);
 
-/** Largest list of wanted pieces of an update, one bit each, in bytes. */
+/** Size limit of the bitmap of wanted pieces of an update, bytes. */
 const bitsMax = 65_536;
 
-/** What hosts of the network exchange outside the order. */
+/** What the hosts of a network exchange outside consensus. */
 export interface NeighbourHost {
-  /** Answers an exchange. Faults: MALFORMED_*, BAD_SIGNATURE. */
+  /** Responds to a gossip message. Faults: MALFORMED_*, BAD_SIGNATURE. */
   answer(message: Uint8Array): Result<Uint8Array>;
-  /** Whether the follower with this name has a place, or gets one now. `origin` is where its requests come from. */
+  /**
+   * Whether the follower with this name has a follower slot, or gets one now. `origin` is where its requests come from.
+   */
   takes(name: string, origin: string): boolean;
   /**
-   * Returns which pieces of an update `by.asker` can fetch from here now: one bit for each, in the order of the change
-   * list. `undefined` if that list is not here.
+   * Returns a bitmap of the pieces of an update that the requester can fetch from this host now, in the order of the
+   * change list. `undefined` if that list is not stored.
    */
   offers(
     changes: Digest,
-    by: { readonly asker: string; readonly origin: string },
+    requester: { readonly asker: string; readonly origin: string },
     wanted: Uint8Array,
   ): Promise<Uint8Array | undefined>;
-  /** Returns what reads bytes of a blob that is stored or still arriving. `undefined` if they are not here yet. */
+  /**
+   * Returns a reader for bytes of a blob that is stored or still arriving. `undefined` if they have not arrived yet.
+   */
   part(digest: Digest, start: number, end: number): PartReader | undefined;
-  /** Returns the SHA-256 of each chunk of a blob that is still arriving, or of a stored one if they are at hand. */
+  /** Returns the SHA-256 of each chunk of a blob that is still arriving, or of a stored one if that list is cached. */
   chunksOf(digest: Digest): Uint8Array | undefined;
   /** Returns which hosts this one knows, and which it follows. */
   report(): NeighbourReport;
 }
 
-/** Serves what hosts exchange outside the order: progress, known hosts, and content that is still arriving. */
-export function neighbourRoutes(server: FastifyInstance, now: () => NeighbourHost): void {
-  const short = { bodyLimit: exchangeBytesMax };
-  server.post("/.smalti/v1/exchange", short, (request, reply): FastifyReply => {
-    const said = now().answer(bodyOf(request));
-    if (!said.ok) return answer(reply, said);
+/** Serves what hosts exchange outside consensus: progress, known hosts, and content that is still arriving. */
+export function neighbourRoutes(server: FastifyInstance, currentHost: () => NeighbourHost): void {
+  const options = { bodyLimit: exchangeBytesMax };
+  server.post("/.smalti/v1/exchange", options, (request, reply): FastifyReply => {
+    const response = currentHost().answer(bodyOf(request));
+    if (!response.ok) return answer(reply, response);
     return reply
       .header("cache-control", "no-store")
       .type("application/cbor")
-      .send(Buffer.from(said.value));
+      .send(Buffer.from(response.value));
   });
   server.post("/.smalti/v1/offers/:changes", { bodyLimit: bitsMax }, async (request, reply) => {
     const { changes } = request.params as { changes: string };
     const { by = request.ip } = request.query as { by?: string };
-    const asker = by.slice(0, 64);
+    const requester = by.slice(0, 64);
     // All hosts of a test network share the loopback address, so each name counts as an origin.
-    const origin = isLoopback(request) ? asker : originOf(request.ip);
+    const origin = isLoopback(request) ? requester : originOf(request.ip);
     const offered = isDigest(changes)
-      ? await now().offers(changes, { asker, origin }, bodyOf(request))
+      ? await currentHost().offers(changes, { asker: requester, origin }, bodyOf(request))
       : undefined;
-    if (offered === undefined) return refuseCode(reply, "NOT_FOUND", "no such change list is here");
+    if (offered === undefined)
+      return refuseCode(reply, "NOT_FOUND", "this host does not have that change list");
     return reply
       .header("cache-control", "no-store")
       .type("application/octet-stream")
@@ -73,13 +78,18 @@ export function neighbourRoutes(server: FastifyInstance, now: () => NeighbourHos
     const [, start, end] = /^(\d{1,15})-(\d{1,15})$/.exec(String(bytes)) ?? [];
     const [from, to] = [Number(start), Number(end)];
     if (!isDigest(digest) || !(from < to) || to - from > partBytes)
-      return refuseCode(reply, "BAD_REQUEST", `bytes must be START-END, up to ${partBytes}`);
-    const part = now().part(digest, from, to);
-    if (part === undefined) return refuseCode(reply, "NOT_FOUND", "these bytes are not here yet");
+      return refuseCode(
+        reply,
+        "BAD_REQUEST",
+        `bytes must be START-END, and span at most ${partBytes} bytes`,
+      );
+    const part = currentHost().part(digest, from, to);
+    if (part === undefined)
+      return refuseCode(reply, "NOT_FOUND", "this host does not have that byte range yet");
     reply.header("cache-control", "no-store").type("application/octet-stream");
     return sendThroughBuffer(request, reply.header("content-length", to - from), part);
   });
   server.get("/.smalti/neighbours.json", (_, reply) =>
-    reply.header("cache-control", "no-store").send(now().report()),
+    reply.header("cache-control", "no-store").send(currentHost().report()),
   );
 }

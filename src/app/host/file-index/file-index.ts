@@ -14,39 +14,39 @@ import type { Archive } from "../store/index.ts";
 
 type Entries = [string, Uint8Array | undefined][];
 
-/** Entries written at once. */
-const writtenAtOnce = 2048;
-/** Most places in an answer, and entries that are looked at for them. */
-const [placesMax, triedMax] = [10, 200];
-/** Longest file that counts as small, bytes. */
+/** The number of entries in one write. */
+const entriesPerWrite = 2048;
+/** Limits on the results of a lookup, and on the entries scanned for them. */
+const [resultsMax, scannedMax] = [10, 200];
+/** Size limit of a file that counts as small, bytes. */
 const smallBytesMax = 65_536;
 
 /**
- * Finds published files by their digest or name. It follows the complete heights, apart from the replicated state. What
- * it finds is a hint: answers are compared with the trees, and clients verify them. A file takes some 50 µs and 700 bytes,
- * so a host makes the index only once somebody asks.
+ * Finds published files by digest or name. The index follows the complete heights, and is not replicated state. Its
+ * entries are hints: results are checked against the trees, and clients verify them. A file takes about 50 µs and 700
+ * bytes, so a host builds the index only after the first lookup.
  */
 export class FileIndex {
   readonly #state: StateStore;
   readonly #archive: Archive;
   readonly #lists: ChangeLists;
   readonly #isStopped: () => boolean;
-  readonly #complete: () => number;
+  readonly #completeHeight: () => number;
   #running: Promise<void> | undefined;
 
-  constructor(parts: {
+  constructor(deps: {
     readonly state: StateStore;
     readonly archive: Archive;
     readonly lists: ChangeLists;
     readonly isStopped: () => boolean;
-    /** The newest height whose content is complete here. */
+    /** The newest height whose content is all stored locally. */
     readonly complete: () => number;
   }) {
-    this.#state = parts.state;
-    this.#archive = parts.archive;
-    this.#lists = parts.lists;
-    this.#isStopped = parts.isStopped;
-    this.#complete = parts.complete;
+    this.#state = deps.state;
+    this.#archive = deps.archive;
+    this.#lists = deps.lists;
+    this.#isStopped = deps.isStopped;
+    this.#completeHeight = deps.complete;
   }
 
   /** Newest height whose files are in the index. */
@@ -55,20 +55,20 @@ export class FileIndex {
     return stored === undefined ? 0 : readBigEndian(stored);
   }
 
-  /** Adds the files of new heights, if anybody ever asked for files. */
+  /** Adds the files of new heights, if the index exists. */
   async advance(): Promise<void> {
-    if (this.#state.get(stateKeys.indexed) !== undefined) await this.#reach();
+    if (this.#state.get(stateKeys.indexed) !== undefined) await this.#catchUp();
   }
 
-  /** Makes the index if there is none. Returns whether it is complete, now or within so many milliseconds. */
+  /** Builds the index if there is none. Returns whether it is up to date, waiting at most `waitMs` milliseconds. */
   async ready(waitMs: number): Promise<boolean> {
-    const wanted = this.#complete();
-    if (this.height < wanted)
-      await Promise.race([this.#reach(), sleep(waitMs, undefined, { ref: false })]);
-    return this.height >= wanted;
+    const targetHeight = this.#completeHeight();
+    if (this.height < targetHeight)
+      await Promise.race([this.#catchUp(), sleep(waitMs, undefined, { ref: false })]);
+    return this.height >= targetHeight;
   }
 
-  #reach(): Promise<void> {
+  #catchUp(): Promise<void> {
     this.#running ??= this.#run().finally(() => {
       this.#running = undefined;
     });
@@ -77,24 +77,24 @@ export class FileIndex {
 
   async #run(): Promise<void> {
     // After a refounding, the network continues from an earlier height.
-    if (this.height > this.#complete()) this.#store([], this.#complete());
-    while (this.height < this.#complete() && !this.#isStopped()) {
+    if (this.height > this.#completeHeight()) this.#store([], this.#completeHeight());
+    while (this.height < this.#completeHeight() && !this.#isStopped()) {
       const next = this.height + 1;
       const record = this.#archive.height(next);
-      const list = record && (await this.#changesOf(record));
-      if (list === undefined) await this.#addAll(this.#complete());
+      const list = record && (await this.#readChanges(record));
+      if (list === undefined) await this.#addAll(this.#completeHeight());
       else await this.#add(list.changes, { tree: list.tree, height: next });
     }
   }
 
-  /** The changes that led to a height; `undefined` if their list is not kept here. */
-  async #changesOf(
+  /** The changes that led to a height; `undefined` if their list is not stored locally. */
+  async #readChanges(
     record: HeightRecord,
   ): Promise<Pick<ChangeList, "tree" | "changes"> | undefined> {
     if (record.changes === undefined) return { tree: "", changes: [] };
     const list = await this.#lists.read(record.changes).catch(() => undefined);
-    const read = list && (await runInSlices(list.read()));
-    return read?.ok === true ? read.value : undefined;
+    const decoded = list && (await runInSlices(list.read()));
+    return decoded?.ok === true ? decoded.value : undefined;
   }
 
   async #add(
@@ -103,8 +103,8 @@ export class FileIndex {
   ): Promise<void> {
     let entries: Entries = [];
     for (const { path, leaf } of changes) {
-      entries.push(...entriesOf(leaf, { path: `${tree}/${path}`, height }));
-      if (entries.length < writtenAtOnce) continue;
+      entries.push(...indexEntries(leaf, { path: `${tree}/${path}`, height }));
+      if (entries.length < entriesPerWrite) continue;
       this.#state.write(entries);
       entries = [];
       await setImmediate();
@@ -112,17 +112,25 @@ export class FileIndex {
     this.#store(entries, height);
   }
 
-  /** Adds every file of a height: this host began there, or its data are of a release without the index. */
+  /**
+   * Adds every file of a height. Needed if this host started there, or its data come from a release without the index.
+   */
   async #addAll(height: number): Promise<void> {
     const directories = [{ root: this.#archive.height(height)?.trees, path: "" }];
-    for (let at = directories.pop(); at !== undefined; at = directories.pop()) {
+    for (
+      let directory = directories.pop();
+      directory !== undefined;
+      directory = directories.pop()
+    ) {
       if (this.#isStopped()) return;
-      const { path } = at;
+      const { path } = directory;
       const entries: Entries = [];
-      for (const { name, entry } of await runInSlices(this.#archive.directories.listing(at.root)))
+      for (const { name, entry } of await runInSlices(
+        this.#archive.directories.listing(directory.root),
+      ))
         if (entry.kind === "directory")
           directories.push({ root: entry.root, path: `${path}${name}/` });
-        else entries.push(...entriesOf(entry, { path: `${path}${name}`, height }));
+        else entries.push(...indexEntries(entry, { path: `${path}${name}`, height }));
       if (entries.length > 0) this.#state.write(entries);
     }
     this.#store([], height);
@@ -132,46 +140,46 @@ export class FileIndex {
     this.#state.write([...entries, [stateKeys.indexed, bigEndian(height, 6)]]);
   }
 
-  /** Where a file with these bytes is, and then where it was, the newest places first. */
+  /** Returns the locations of the file with this digest: current ones, then past ones, each newest first. */
   find(digest: Digest): readonly FilePlace[] {
     const found: FilePlace[] = [];
     const start = stateKeys.fileAt(digest, 0, "");
     const range = { start, end: `${stateKeys.fileAt(digest, 2 ** 47, "")}`, reverse: true };
-    for (const [key, value] of this.#state.range({ ...range, limit: triedMax })) {
+    for (const [key, value] of this.#state.range({ ...range, limit: scannedMax })) {
       const [, , height = ""] = key.split("/");
-      const at = Number.parseInt(height, 16);
+      const indexedHeight = Number.parseInt(height, 16);
       const path = Buffer.from(value).toString();
-      const file = this.#fileAt(path, at);
+      const file = this.#fileAt(path, indexedHeight);
       if (file?.digest !== digest) continue;
-      const { from = at, until } = this.#archive.lifeOf(path, at);
-      if (found.every((one) => one.path !== path || one.from !== from))
+      const { from = indexedHeight, until } = this.#archive.lifeOf(path, indexedHeight);
+      if (found.every((location) => location.path !== path || location.from !== from))
         found.push({ path, size: file.size, from, until: until ?? null });
     }
-    const isNow = ({ until }: FilePlace): boolean => until === null;
-    const past = found.filter((one) => !isNow(one));
-    return [...found.filter(isNow), ...past].slice(0, placesMax);
+    const isCurrent = ({ until }: FilePlace): boolean => until === null;
+    const past = found.filter((location) => !isCurrent(location));
+    return [...found.filter(isCurrent), ...past].slice(0, resultsMax);
   }
 
-  /** The newest files with this name, in all directories. */
+  /** Returns the files of the newest height that have this name, in any directory. */
   named(name: string): readonly NamedFile[] {
-    return this.#newest(stateKeys.fileNamed(name, ""), () => true);
+    return this.#scanNames(stateKeys.fileNamed(name, ""), () => true);
   }
 
   /** A small file of the newest height, by which mirrors can be compared. */
   get small(): NamedFile | undefined {
     const isSmall = ({ size }: NamedFile): boolean => size > 0 && size <= smallBytesMax;
-    return this.#newest(stateKeys.fileNames(), isSmall)[0];
+    return this.#scanNames(stateKeys.fileNames(), isSmall)[0];
   }
 
-  #newest(prefix: string, isWanted: (file: NamedFile) => boolean): readonly NamedFile[] {
+  #scanNames(prefix: string, isWanted: (file: NamedFile) => boolean): readonly NamedFile[] {
     const found: NamedFile[] = [];
-    const range = { start: prefix, end: `${prefix}~`, limit: triedMax };
+    const range = { start: prefix, end: `${prefix}~`, limit: scannedMax };
     for (const [, value] of this.#state.range(range)) {
       const path = Buffer.from(value).toString();
       const file = this.#fileAt(path, this.height);
       const named = file && { path, size: file.size, sha256: file.digest };
       if (named !== undefined && isWanted(named)) found.push(named);
-      if (found.length === placesMax) break;
+      if (found.length === resultsMax) break;
     }
     return found;
   }
@@ -184,13 +192,13 @@ export class FileIndex {
   }
 }
 
-function entriesOf(
+function indexEntries(
   leaf: Leaf | undefined,
   { path, height }: { readonly path: string; readonly height: number },
 ): Entries {
   const value = Buffer.from(path);
   const name = path.slice(path.lastIndexOf("/") + 1);
-  // Names are only those of the newest height.
+  // The index by name covers only the newest height.
   if (leaf?.kind !== "file") return [[stateKeys.fileNamed(name, path), undefined]];
   return [
     [stateKeys.fileAt(leaf.digest, height, path), value],

@@ -3,24 +3,28 @@ import { type Digest, isDigest } from "../../../core/base/index.ts";
 import { refuseCode } from "../gateway/index.ts";
 import type { FileIndex } from "./file-index.ts";
 
-/** Time that a question waits for the index, and one for any small file, milliseconds. */
-const [indexingMs, glanceMs] = [20_000, 2000];
+/** How long a request waits for the index, milliseconds: a lookup, and a request for just any small file. */
+const [lookupWaitMs, sampleWaitMs] = [20_000, 2000];
 
-/** Tells where published files are: those with some bytes, and those with some name. */
-export function filePlacesRoute(server: FastifyInstance, now: () => FileIndex): void {
+/** Serves the locations of published files, by digest and by name. */
+export function filePlacesRoute(server: FastifyInstance, currentIndex: () => FileIndex): void {
   server.get("/.smalti/v1/places", async (request, reply) => {
     const { sha256, name } = request.query as { sha256?: unknown; name?: unknown };
     if (sha256 !== undefined && !isDigest(sha256))
       return refuseCode(reply, "BAD_REQUEST", "sha256 must be 64 lower-case hex digits");
-    const isAsked = sha256 !== undefined || name !== undefined;
-    // An answer from half an index would deny files that are published.
-    if (!(await now().ready(isAsked ? indexingMs : glanceMs)) && isAsked)
-      return refuseCode(reply, "BUSY", "this host indexes its files now; ask again in a minute");
-    return reply.header("cache-control", "no-store").send(placesIn(now(), { sha256, name }));
+    const isLookup = sha256 !== undefined || name !== undefined;
+    // A partial index would report published files as unknown.
+    if (!(await currentIndex().ready(isLookup ? lookupWaitMs : sampleWaitMs)) && isLookup)
+      return refuseCode(
+        reply,
+        "BUSY",
+        "this host is still indexing its files; try again in a minute",
+      );
+    return reply.header("cache-control", "no-store").send(lookUp(currentIndex(), { sha256, name }));
   });
 }
 
-function placesIn(
+function lookUp(
   files: FileIndex,
   { sha256, name }: { readonly sha256: Digest | undefined; readonly name: unknown },
 ): object {

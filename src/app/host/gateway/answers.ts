@@ -2,7 +2,7 @@ import type { FastifyReply, FastifyRequest } from "fastify";
 import { CodedError, type Result } from "../../../core/base/index.ts";
 
 /** HTTP status by the code of a fault. Any other fault is a 400. */
-const statusOf: Readonly<Record<string, number>> = {
+const statusByCode: Readonly<Record<string, number>> = {
   NOT_PERMITTED: 403,
   OVER_QUOTA: 429,
   NOT_FOUND: 404,
@@ -26,15 +26,15 @@ const statusOf: Readonly<Record<string, number>> = {
   INCOMPLETE: 409,
 };
 
-/** Refuses a request with a stable code, from which the status follows. */
+/** Sends an error response with a stable code, from which the status follows. */
 export function refuseCode(reply: FastifyReply, code: string, message: string): FastifyReply {
   return reply
-    .code(statusOf[code] ?? 400)
+    .code(statusByCode[code] ?? 400)
     .header("cache-control", "no-store")
     .send({ code, message });
 }
 
-/** Answers with a value, or refuses with its fault. */
+/** Responds with the value of a result, or with its fault as an error. */
 export function answer<T>(reply: FastifyReply, result: Result<T>): FastifyReply {
   if (!result.ok) return refuseCode(reply, result.error.code, result.error.detail);
   return reply.header("cache-control", "no-store").send(result.value);
@@ -57,7 +57,7 @@ export function isLoopback(request: FastifyRequest): boolean {
   return /^(127\.|::1$|::ffff:127\.)/.test(request.ip);
 }
 
-/** Answers with CBOR, without a copy. */
+/** Responds with CBOR, without a copy. */
 export function sendBytes(reply: FastifyReply, bytes: Result<Uint8Array>): FastifyReply {
   if (!bytes.ok) return answer(reply, bytes);
   const { buffer, byteOffset, byteLength } = bytes.value;

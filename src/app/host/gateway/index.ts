@@ -1,3 +1,13 @@
+/**
+ * The public HTTP service of a host. Read `server.ts` first, then `files/tree-routes.ts`. Routes see the host as a
+ * `GatewayHost`, or as a `TreeHost` if they only serve files. Other services define their routes in their own modules.
+ *
+ * - `api/`: the routes below `/.smalti/`, and the types of their JSON.
+ * - `files/`: trees as static files; `hot-files.ts` and `bare-requests.ts` are the fast path for frequent requests.
+ * - `pages/`: directory listings, the status page and the console.
+ * - `limits/`: bounds on the time, memory and long polls that clients can use (`docs/protocol/outsiders.md`).
+ */
+
 export { answer, bodyOf, isLoopback, natural, refuseCode } from "./answers.ts";
 export type {
   ConvictionRow,

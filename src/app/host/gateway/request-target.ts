@@ -1,11 +1,11 @@
 /** Resolves `.` and `..` in a path and drops empty segments. Returns `undefined` if it leads above the root. */
-function resolved(path: string): string | undefined {
+function resolveDotSegments(path: string): string | undefined {
   const names: string[] = [];
   const segments = path.split("/").slice(1);
   for (const segment of segments) {
-    const plain = segment.replaceAll(/%2e/gi, ".");
-    if (plain === "" || plain === ".") continue;
-    if (plain !== "..") names.push(segment);
+    const decoded = segment.replaceAll(/%2e/gi, ".");
+    if (decoded === "" || decoded === ".") continue;
+    if (decoded !== "..") names.push(segment);
     else if (names.pop() === undefined) return undefined;
   }
   const last = (segments.at(-1) ?? "").replaceAll(/%2e/gi, ".");
@@ -21,7 +21,7 @@ function resolved(path: string): string | undefined {
 export function normalTarget(target: string): string {
   const [, origin = ""] = /^(https?:\/\/[^/?#]*)/i.exec(target) ?? [];
   const [, path = "", query = ""] = /^([^?#]*)(\?[^#]*)?/.exec(target.slice(origin.length)) ?? [];
-  const from = path.startsWith("/") ? path : `/${path}`;
-  const plain = /(\/\.|%2e|\/\/)/i.test(from) ? resolved(from) : from;
-  return `${plain ?? from}${query}`;
+  const absolute = path.startsWith("/") ? path : `/${path}`;
+  const normalised = /(\/\.|%2e|\/\/)/i.test(absolute) ? resolveDotSegments(absolute) : absolute;
+  return `${normalised ?? absolute}${query}`;
 }

@@ -8,7 +8,7 @@ import { boundPipelines, mayAnswerError } from "./limits/pipelines.ts";
 import { refuse } from "./refuse.ts";
 import { normalTarget } from "./request-target.ts";
 
-/** Error codes by HTTP status, for errors that no handler answered. Bound: constant: five statuses. */
+/** Error codes by HTTP status, for errors that no handler caught. Bound: six constant entries. */
 const codes: ReadonlyMap<number, string> = new Map([
   [404, "NOT_FOUND"],
   [405, "NOT_ALLOWED"],
@@ -18,25 +18,25 @@ const codes: ReadonlyMap<number, string> = new Map([
   [503, "BUSY"],
 ]);
 
-/** Time that a client has to read an error answer before its connection is closed, milliseconds. */
-const farewellMs = 1000;
+/** Time that a client has to read an error response before its connection is closed, milliseconds. */
+const lingerMs = 1000;
 
-/** Status and code for Node's client errors, by the end of their code. Any other one is a 400. */
+/** Status and code for Node's client errors, by the suffix of their code. Any other one is a 400. */
 const clientErrors: readonly (readonly [end: string, status: string, code: string])[] = [
   ["_HEADER_OVERFLOW", "431 Request Header Fields Too Large", "TOO_LONG"],
   ["_REQUEST_TIMEOUT", "408 Request Timeout", "TOO_SLOW"],
 ];
 
-/** Answers a request that is not HTTP or does not end in time, if it can, and closes the connection. */
+/** Responds, if possible, to a request that is malformed or timed out, and closes the connection. */
 function clientErrorHandler(error: Error & { code?: string }, socket: Socket): void {
   if (!socket.writable || error.code === "ECONNRESET" || !mayAnswerError(socket))
     return void socket.destroy();
-  const known = clientErrors.find(([end]) => error.code?.endsWith(end));
-  const [, status, code] = known ?? ["", "400 Bad Request", "BAD_REQUEST"];
+  const match = clientErrors.find(([suffix]) => error.code?.endsWith(suffix));
+  const [, status, code] = match ?? ["", "400 Bad Request", "BAD_REQUEST"];
   const body = JSON.stringify({ code, message: error.message });
   const fields = `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}`;
   const close = (): void => void socket.destroy();
-  setTimeout(close, farewellMs).unref();
+  setTimeout(close, lingerMs).unref();
   socket.end(`HTTP/1.1 ${status}\r\n${fields}\r\nConnection: close\r\n\r\n${body}`, close);
 }
 
@@ -44,12 +44,15 @@ function noSchema(): never {
   throw new InvariantError("no route has a schema");
 }
 
-/** For servers whose handlers check requests themselves. Loading the compilers of schemas takes longer than opening a port. */
+/**
+ * For servers whose handlers validate requests themselves. Loading the schema compilers takes longer than opening a
+ * port.
+ */
 export const withoutSchemas: Required<Pick<FastifyServerOptions, "schemaController">> = {
   schemaController: { compilersFactory: { buildValidator: noSchema, buildSerializer: noSchema } },
 };
 
-/** Returns an HTTP server with our limits and no routes. Trusts what `proxies` say of a client's address. */
+/** Returns an HTTP server with our limits and no routes. It trusts the client addresses that `proxies` forward. */
 export function configureServer(proxies: readonly string[] = []): FastifyInstance {
   const server = Fastify({
     ...withoutSchemas,
@@ -79,7 +82,8 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
   server.addHook("onRequest", async (request, reply) => {
     reply.header("access-control-allow-origin", "*").header("x-content-type-options", "nosniff");
     const hosts = request.raw.rawHeaders.filter((name, i) => i % 2 === 0 && /^host$/i.test(name));
-    if (hosts.length > 1) return refuse(reply, 400, "BAD_REQUEST", "more than one Host field");
+    if (hosts.length > 1)
+      return refuse(reply, 400, "BAD_REQUEST", "the request has more than one Host header");
     return undefined;
   });
   shareFairly(server);

@@ -6,10 +6,10 @@ import {
   type WritersClock,
 } from "../../client/trees/index.ts";
 
-/** Age at which a head is refreshed, and age at which requests wait for the new one, milliseconds. */
+/** Age at which a head is refreshed in the background, and age at which requests wait for the refresh, milliseconds. */
 const freshMs = 2000;
 const usableMs = 15_000;
-/** Cached past heights. */
+/** The number of cached past heights. */
 const pinnedMax = 256;
 
 /** Keeps the newest verified state up to date while there are requests, and caches past states that were requested. */
@@ -20,9 +20,9 @@ export class HeadKeeper {
   /** Bound: `pinnedMax` (256) heights, cleared when full, besides heights that are being fetched. */
   readonly #pinned = new Map<number, VerifiedHead>();
   #head: VerifiedHead | undefined;
-  #atMs = Number.NEGATIVE_INFINITY;
-  #asking: Promise<void> | undefined;
-  #problem: Error | undefined;
+  #refreshedAtMs = Number.NEGATIVE_INFINITY;
+  #refreshing: Promise<void> | undefined;
+  #lastError: Error | undefined;
 
   constructor(client: MirrorClient, maxAgeS: number, clock: Pick<WritersClock, "nowMs">) {
     this.#client = client;
@@ -37,34 +37,39 @@ export class HeadKeeper {
 
   /** Why the last request for a newer state failed. */
   get problem(): string | undefined {
-    return this.#problem?.message;
+    return this.#lastError?.message;
   }
 
-  /** Returns the newest state. Throws STALE if no quorum has vouched for it lately; NO_SERVER, VERIFICATION_FAILED. */
+  /** Returns the newest state. Throws STALE if no quorum has confirmed it recently; NO_SERVER, VERIFICATION_FAILED. */
   async newest(): Promise<VerifiedHead> {
-    const age = performance.now() - this.#atMs;
-    if (age > freshMs) this.#asking ??= this.#ask();
-    if (this.#head === undefined || age > usableMs) await this.#asking;
+    const ageMs = performance.now() - this.#refreshedAtMs;
+    if (ageMs > freshMs) this.#refreshing ??= this.#refresh();
+    if (this.#head === undefined || ageMs > usableMs) await this.#refreshing;
     const head = this.#head;
     if (head === undefined)
-      throw this.#problem ?? new NoHonestServerError("the newest state", [], []);
-    const why = this.#problem === undefined ? "" : `; ${this.#problem.message}`;
+      throw this.#lastError ?? new NoHonestServerError("the newest state", [], []);
+    const reason = this.#lastError === undefined ? "" : `; ${this.#lastError.message}`;
     if (this.#maxAgeS < Infinity)
-      checkAge(head, { maxAgeS: this.#maxAgeS, seenS: 0, why, nowMs: await this.#clock.nowMs() });
+      checkAge(head, {
+        maxAgeS: this.#maxAgeS,
+        seenS: 0,
+        why: reason,
+        nowMs: await this.#clock.nowMs(),
+      });
     return head;
   }
 
-  async #ask(): Promise<void> {
+  async #refresh(): Promise<void> {
     try {
       const head = await this.#client.newestHead();
       const isLater = this.#head === undefined || head.logSize >= this.#head.logSize;
       if (isLater) this.#head = head;
-      this.#problem = undefined;
+      this.#lastError = undefined;
     } catch (error) {
-      this.#problem = error as Error;
+      this.#lastError = error as Error;
     }
-    this.#atMs = performance.now();
-    this.#asking = undefined;
+    this.#refreshedAtMs = performance.now();
+    this.#refreshing = undefined;
   }
 
   pinned(height: number): VerifiedHead | undefined {

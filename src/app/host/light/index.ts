@@ -1,1 +1,9 @@
+/**
+ * `smalti light`: a local proxy for tools that verify nothing themselves. It stores no trees, but fetches each file
+ * from untrusted servers on request, and verifies it against the genesis.
+ *
+ * Read `light.ts` first. `LightHost` is the `TreeHost` that the gateway's routes serve, `HeadCache` keeps the newest
+ * verified state, and `DishonestServers` records the servers that sent false responses.
+ */
+
 export { type LightStatus, openLight } from "./light.ts";

@@ -5,15 +5,15 @@ import type { Digest } from "../../../core/base/index.ts";
 import { askSigned, checkReceipt, type Lie, type Trust } from "../../client/trees/index.ts";
 import { ask, drop } from "../../shared/http/index.ts";
 
-/** Record of a server that lied. */
+/** The record of a server whose response failed verification. */
 export interface LiarRow {
   readonly server: string;
   readonly code: string;
   readonly detail: string;
   readonly times: number;
-  /** POSIX milliseconds of the last time. */
+  /** When it last happened, POSIX milliseconds. */
   readonly lastMs: number;
-  /** Whether other servers took a proof that convicts it. */
+  /** Whether another server accepted evidence that convicts it. */
   readonly isProven: boolean;
 }
 
@@ -28,21 +28,21 @@ const rowsSchema = v.array(
   }),
 );
 
-/** Lies are forgotten after this time, because disks get repaired and names get new owners, milliseconds. */
-const rememberedMs = 7 * 86_400_000;
-/** Shortest time between two requests for a server's signature under a lie, milliseconds. */
-const proveEveryMs = 10_000;
+/** Records expire after this time, milliseconds, because disks get repaired and host names get new owners. */
+const retentionMs = 7 * 86_400_000;
+/** Minimum interval between two requests to a server for a signed copy of a false response, milliseconds. */
+const proofIntervalMs = 10_000;
 
-/** Remembers servers that lied, also after a restart. Turns a lie into a proof if the server signs it. */
+/** Remembers servers that sent false responses, across restarts. If a server signs one, that becomes evidence. */
 export class Liars {
   readonly #file: string;
   readonly #trust: Trust;
-  /** Bound: the configured servers; constant. */
+  /** Bound: the configured servers, which never change. */
   readonly #servers: readonly string[];
   /** Bound: one row per configured server, and the rows in the file from the last 7 days. */
   readonly #rows = new Map<string, LiarRow>();
-  /** Bound: one time per configured server. */
-  readonly #provedMs = new Map<string, number>();
+  /** Bound: one timestamp per configured server. */
+  readonly #lastProofAttemptMs = new Map<string, number>();
   #saving: Promise<void> = Promise.resolve();
 
   constructor(options: {
@@ -61,9 +61,9 @@ export class Liars {
     try {
       const rows = v.parse(rowsSchema, JSON.parse(await readFile(this.#file, "utf8")));
       for (const row of rows)
-        if (row.lastMs > Date.now() - rememberedMs) this.#rows.set(row.server, row);
+        if (row.lastMs > Date.now() - retentionMs) this.#rows.set(row.server, row);
     } catch {
-      // Without these records, liars are found again.
+      // Without these records, dishonest servers are simply detected again.
     }
     return this.rows;
   }
@@ -73,38 +73,41 @@ export class Liars {
   }
 
   remember({ server, code, detail }: Lie): void {
-    const before = this.#rows.get(server);
-    const times = (before?.times ?? 0) + 1;
-    const isProven = before?.isProven ?? false;
+    const previous = this.#rows.get(server);
+    const times = (previous?.times ?? 0) + 1;
+    const isProven = previous?.isProven ?? false;
     this.#rows.set(server, { server, code, detail, times, lastMs: Date.now(), isProven });
     this.#save();
   }
 
-  /** Asks a liar for the same URL again, with a signature. Sends a signed lie to all other servers as evidence. */
+  /**
+   * Requests the same URL again, with a signature. If the signed response is false, sends it to all other servers as
+   * evidence.
+   */
   async prove(server: string, url: string): Promise<void> {
     const now = Date.now();
-    if (now < (this.#provedMs.get(server) ?? 0) + proveEveryMs) return;
-    this.#provedMs.set(server, now);
-    const answer = await askSigned(this.#trust, `${server}${url}`);
-    if (answer.receipt === undefined) return;
+    if (now < (this.#lastProofAttemptMs.get(server) ?? 0) + proofIntervalMs) return;
+    this.#lastProofAttemptMs.set(server, now);
+    const response = await askSigned(this.#trust, `${server}${url}`);
+    if (response.receipt === undefined) return;
     const writers = this.#trust.network.writers.map(({ http }) => http);
-    const others = [...new Set([...this.#servers, ...writers])].filter((one) => one !== server);
-    const checked = await checkReceipt(this.#trust, others, answer.receipt);
-    if (checked.kind !== "wrong") return;
-    const body = checked.evidence;
+    const others = [...new Set([...this.#servers, ...writers])].filter((other) => other !== server);
+    const verdict = await checkReceipt(this.#trust, others, response.receipt);
+    if (verdict.kind !== "wrong") return;
+    const body = verdict.evidence;
     const headers = { "content-type": "application/octet-stream" };
-    const told = await Promise.allSettled(
+    const submissions = await Promise.allSettled(
       others.map(async (other) => {
-        const { body: said } = await ask(`${other}/.smalti/v1/evidence`, {
+        const { body: responseBody } = await ask(`${other}/.smalti/v1/evidence`, {
           method: "POST",
           headers,
           body,
         });
-        drop(said);
+        drop(responseBody);
       }),
     );
     const row = this.#rows.get(server);
-    if (row === undefined || !told.some(({ status }) => status === "fulfilled")) return;
+    if (row === undefined || !submissions.some(({ status }) => status === "fulfilled")) return;
     this.#rows.set(server, { ...row, isProven: true });
     this.#save();
   }

@@ -9,21 +9,21 @@ import { verifiedBytes } from "./verified-bytes.ts";
 
 type File = Extract<Leaf, { kind: "file" }>;
 
-/** Cached directory nodes. Each takes about a kilobyte. */
+/** The number of cached directory nodes. Each takes about a kilobyte. */
 const nodesMax = 50_000;
-/** Cached paths with the digest of their content, and cached files. */
+/** The number of cached paths with the digest of their content, and of cached files. */
 const pathsMax = 50_000;
 
 /**
- * Number of paths requested in a tree → number of its directory nodes to prefetch then, at most. Bound: constant: two
- * entries.
+ * Number of paths requested in a tree → the number of its directory nodes to prefetch at that point, at most. Bound:
+ * two constant entries.
  */
-const foreseen: ReadonlyMap<number, number> = new Map([
+const prefetchThresholds: ReadonlyMap<number, number> = new Map([
   [2, 500],
   [4, 5000],
 ]);
 
-interface Seen {
+interface FirstSeen {
   readonly digest: Digest;
   readonly sinceMs: number;
 }
@@ -34,17 +34,19 @@ export class LightHost implements TreeHost {
   readonly #client: MirrorClient;
   readonly #heads: HeadKeeper;
   readonly #spool: string;
-  /** Bound: `pathsMax` (50 000) files; the least recently used is dropped. */
+  /** Bound: `pathsMax` (50 000) files; the one that was looked up longest ago is evicted. */
   readonly #files = new Map<Digest, { readonly file: File; readonly url: string }>();
   /** Bound: `pathsMax` (50 000) paths; cleared when full. */
-  readonly #seen = new Map<string, Seen>();
+  readonly #firstSeen = new Map<string, FirstSeen>();
   /**
-   * Height and tree → number of paths whose directories were fetched one by one. Bound: 1000 pairs of height and tree;
-   * cleared when full.
+   * Height and tree → number of paths whose directories were fetched one by one. Bound: about 1000 entries; cleared
+   * when full.
    */
-  readonly #brought = new Map<string, number>();
-  /** Requests for which the directories on the path were fetched already. Bound: weak: one per request in progress. */
-  readonly #asked = new WeakSet<FastifyRequest>();
+  readonly #fetchedPaths = new Map<string, number>();
+  /**
+   * Requests for which the directories on the path were fetched already. Bound: one weak entry per request in progress.
+   */
+  readonly #pathFetched = new WeakSet<FastifyRequest>();
 
   constructor(options: {
     readonly client: MirrorClient;
@@ -67,14 +69,14 @@ export class LightHost implements TreeHost {
   }
 
   /**
-   * Content is fetched on request. It counts as stored while it is known where its file is. Once that is forgotten, the
+   * Content is fetched on request. A blob counts as stored while the URL of its file is cached. After eviction, the
    * file must be looked up again.
    */
   get blobs(): TreeHost["blobs"] {
     const stream = (digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array> => {
-      const known = this.#files.get(digest);
-      if (known === undefined) throw new InvariantError("a file is looked up before it is read");
-      return verifiedBytes(this.#client, { ...known, start, end }, this.#spool);
+      const cached = this.#files.get(digest);
+      if (cached === undefined) throw new InvariantError("a file is looked up before it is read");
+      return verifiedBytes(this.#client, { ...cached, start, end }, this.#spool);
     };
     return {
       has: (digest) => this.#files.has(digest),
@@ -84,7 +86,7 @@ export class LightHost implements TreeHost {
   }
 
   #archive(): TreeHost["archive"] {
-    const [client, heads, seen] = [this.#client, this.#heads, this.#seen];
+    const [client, heads, firstSeen] = [this.#client, this.#heads, this.#firstSeen];
     return {
       get directories() {
         return client.directories;
@@ -106,7 +108,8 @@ export class LightHost implements TreeHost {
       },
       // A tree does not prove when a path last changed. The proxy gives the time of the state in which it first saw the
       // content. That is never before the change, so no client keeps an outdated file.
-      changedMs: (tree, path, height) => seen.get(`${tree}/${path}`)?.sinceMs ?? this.#tsMs(height),
+      changedMs: (tree, path, height) =>
+        firstSeen.get(`${tree}/${path}`)?.sinceMs ?? this.#tsMs(height),
     };
   }
 
@@ -126,9 +129,9 @@ export class LightHost implements TreeHost {
     }
     if (record.height !== this.servedHeight) return;
     const key = names.join("/");
-    if (this.#seen.get(key)?.digest === file.digest) return;
-    if (this.#seen.size >= pathsMax) this.#seen.clear();
-    this.#seen.set(key, { digest: file.digest, sinceMs: this.#tsMs(record.height) ?? 0 });
+    if (this.#firstSeen.get(key)?.digest === file.digest) return;
+    if (this.#firstSeen.size >= pathsMax) this.#firstSeen.clear();
+    this.#firstSeen.set(key, { digest: file.digest, sinceMs: this.#tsMs(record.height) ?? 0 });
   }
 
   pin(height: number): Promise<void> {
@@ -157,28 +160,29 @@ export class LightHost implements TreeHost {
   }
 
   /**
-   * First fetches all nodes on the way to the path, in one request. After that, only a listed directory lacks nodes.
+   * The first call for a request fetches all nodes along its path at once. After that, only a directory listing can
+   * lack nodes.
    */
   async bring({ root }: MissingNodeError, request: FastifyRequest): Promise<void> {
-    const isFirst = !this.#asked.has(request);
-    this.#asked.add(request);
-    const place = isFirst ? placeOf(request.raw.url ?? "/", this.servedHeight) : undefined;
-    if (place === undefined) return this.#client.bringDirectory(root);
+    const isFirst = !this.#pathFetched.has(request);
+    this.#pathFetched.add(request);
+    const location = isFirst ? parseLocation(request.raw.url ?? "/", this.servedHeight) : undefined;
+    if (location === undefined) return this.#client.bringDirectory(root);
     const { last } = this.#heads;
-    const head = last?.height === place.height ? last : this.#heads.pinned(place.height);
+    const head = last?.height === location.height ? last : this.#heads.pinned(location.height);
     if (head === undefined) return this.#client.bringDirectory(root);
-    await this.#client.fetchPathNodes(place.path, head);
-    this.#foresee(place.path, head);
+    await this.#client.fetchPathNodes(location.path, head);
+    this.#prefetchIfPopular(location.path, head);
   }
 
   /** Prefetches the directories of a tree once many of its paths were requested. */
-  #foresee(path: string, head: PinnedTrees | VerifiedHead): void {
+  #prefetchIfPopular(path: string, head: PinnedTrees | VerifiedHead): void {
     const [tree = ""] = path.split("/");
     const key = `${head.height} ${tree}`;
-    const count = (this.#brought.get(key) ?? 0) + 1;
-    if (this.#brought.size > 1000) this.#brought.clear();
-    this.#brought.set(key, count);
-    const nodesMax = foreseen.get(count);
+    const count = (this.#fetchedPaths.get(key) ?? 0) + 1;
+    if (this.#fetchedPaths.size > 1000) this.#fetchedPaths.clear();
+    this.#fetchedPaths.set(key, count);
+    const nodesMax = prefetchThresholds.get(count);
     if (nodesMax === undefined) return;
     const entry = lookup(this.#client.directories, head.trees, [tree]);
     if (entry?.kind === "directory")
@@ -187,16 +191,16 @@ export class LightHost implements TreeHost {
 }
 
 /** Returns the height and the `TREE/path` of a URL. `undefined` if it names no path in a tree. */
-function placeOf(
+function parseLocation(
   url: string,
-  served: number,
+  servedHeight: number,
 ): { readonly height: number; readonly path: string } | undefined {
   try {
     const decoded = decodeURIComponent(url.split("?")[0] ?? "/");
     const [, pinned, rest = ""] = /^(?:\/@(\d{1,15}))?\/(.*?)\/?$/.exec(decoded) ?? [];
     return rest === ""
       ? undefined
-      : { height: pinned === undefined ? served : Number(pinned), path: rest };
+      : { height: pinned === undefined ? servedHeight : Number(pinned), path: rest };
   } catch {
     return undefined;
   }

@@ -12,7 +12,7 @@ import { HeadKeeper } from "./head-keeper.ts";
 import { type LiarRow, Liars } from "./liars.ts";
 import { LightHost } from "./light-host.ts";
 
-/** After so long without an answer, another server is asked, milliseconds. */
+/** After this long without a response, another server is tried, milliseconds. */
 const timeoutMs = 3000;
 
 export interface LightOptions {
@@ -20,9 +20,9 @@ export interface LightOptions {
   /** Servers to fetch from. None of them is trusted. */
   readonly servers: readonly string[];
   readonly listen: { readonly host: string; readonly port: number };
-  /** Directory for the newest head that was seen, and for the servers that lied. */
+  /** Directory for the newest head that was seen, and for the records of dishonest servers. */
   readonly stateDirectory: string;
-  /** A state that no quorum has vouched for within so many seconds is not served. */
+  /** A state that no quorum has confirmed within this many seconds is not served. */
   readonly maxAgeS: number;
   readonly onLie?: (lie: Lie) => void;
 }
@@ -36,7 +36,7 @@ export interface RunningLight {
 export interface LightStatus {
   readonly group: string;
   readonly height: number;
-  /** When a quorum last vouched for that height, POSIX seconds. */
+  /** When a quorum last confirmed that height, POSIX seconds. */
   readonly leaseS: number;
   readonly servers: readonly { readonly url: string; readonly isAvoided: boolean }[];
   readonly liars: readonly LiarRow[];
@@ -50,42 +50,44 @@ export interface LightStatus {
  */
 export async function openLight(options: LightOptions): Promise<RunningLight> {
   const { trust, servers, stateDirectory, maxAgeS, onLie } = options;
-  const liars = new Liars({ directory: stateDirectory, trust, servers });
-  const known = await liars.load();
+  const dishonest = new Liars({ directory: stateDirectory, trust, servers });
+  const recorded = await dishonest.load();
   const client: MirrorClient = new MirrorClient({
     trust,
     servers,
     timeoutMs,
     marks: new MarkFile(stateDirectory, trust.network.group),
-    // The head keeper bounds the age of what is served.
+    // The head cache bounds the age of what is served.
     maxAgeS: Number.POSITIVE_INFINITY,
     onLie: (lie) => {
-      liars.remember(lie);
+      dishonest.remember(lie);
       onLie?.(lie);
-      // Hosts sign only answers about the newest height. Such an answer is judged by the height that it names.
+      // Hosts sign only responses about the newest height. Such a response is judged by the height that it names.
       const url = lie.url?.replace(/^\/@\d+/, "");
-      if (url !== undefined) void liars.prove(lie.server, url).catch(() => undefined);
+      if (url !== undefined) void dishonest.prove(lie.server, url).catch(() => undefined);
     },
   });
-  client.distrust(known.map(({ server }) => server));
+  client.distrust(recorded.map(({ server }) => server));
   const heads = new HeadKeeper(client, maxAgeS, new WritersClock(trust, {}));
   const host = new LightHost({ client, heads, spool: tmpdir() });
   const server = configureServer();
   server.get("/.smalti/light.json", (_, reply) =>
-    reply.header("cache-control", "no-store").send(statusOf({ trust, client, heads, liars })),
+    reply
+      .header("cache-control", "no-store")
+      .send(buildStatus({ trust, client, heads, dishonest })),
   );
   server.get("/.smalti/*", (_, reply) =>
     reply.code(404).send({
       code: "NOT_FOUND",
-      message: "this is a proxy for trees; ask a host for its API",
+      message: "this proxy serves only trees; send API requests to a writer or reader",
     }),
   );
-  prepareAll(server, host);
+  refreshBeforeRequests(server, host);
   treeRoutes(server, () => host);
   const port = await listenOn(server, options.listen);
   const close = async (): Promise<void> => {
     await server.close();
-    await liars.saved();
+    await dishonest.saved();
   };
   await heads.newest().catch(async (error: unknown) => {
     await close();
@@ -95,7 +97,7 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
 }
 
 /** Gets the newest state before each request for a tree, and refuses the request if there is none. */
-function prepareAll(server: FastifyInstance, host: LightHost): void {
+function refreshBeforeRequests(server: FastifyInstance, host: LightHost): void {
   server.addHook("preHandler", async (request, reply) => {
     if (request.raw.url?.startsWith("/.smalti/") === true) return;
     try {
@@ -108,19 +110,19 @@ function prepareAll(server: FastifyInstance, host: LightHost): void {
   });
 }
 
-function statusOf(of: {
+function buildStatus(deps: {
   readonly trust: Trust;
   readonly client: MirrorClient;
   readonly heads: HeadKeeper;
-  readonly liars: Liars;
+  readonly dishonest: Liars;
 }): LightStatus {
-  const { last, problem } = of.heads;
+  const { last, problem } = deps.heads;
   return {
-    group: of.trust.network.group,
+    group: deps.trust.network.group,
     height: last?.height ?? 0,
     leaseS: last?.leaseS ?? 0,
-    servers: of.client.standings,
-    liars: of.liars.rows,
+    servers: deps.client.standings,
+    liars: deps.dishonest.rows,
     problem,
   };
 }

@@ -13,12 +13,12 @@ import {
 
 type File = Extract<Leaf, { kind: "file" }>;
 
-/** Chunks fetched at once. */
-const stretch = 4;
+/** The number of chunks in one request. */
+const chunksPerRequest = 4;
 
 export interface Wanted {
   readonly file: File;
-  /** `/@HEIGHT/TREE/path`. With a fixed height, a server that has moved on to another one does not look like a liar. */
+  /** `/@HEIGHT/TREE/path`. With a fixed height, a server that has advanced to another one does not appear dishonest. */
   readonly url: string;
   readonly start: number;
   /** Exclusive. */
@@ -26,32 +26,32 @@ export interface Wanted {
 }
 
 /**
- * Yields bytes `start` to `end` of a file, each verified before it is handed out. Small files are verified as a whole,
- * large ones chunk by chunk. A large file whose leaf commits to no chunks is stored on this disk first and verified
- * there. Throws {@link NoHonestServerError} if no server delivers the right bytes.
+ * Yields bytes `start` to `end` of a file, each verified before it is yielded. Small files are verified as a whole,
+ * large ones chunk by chunk. A large file whose leaf commits to no chunk list is spooled to disk first and verified
+ * there. Throws {@link NoHonestServerError} if no server delivers the correct bytes.
  */
 export async function* verifiedBytes(
   client: MirrorClient,
-  wanted: Wanted,
+  range: Wanted,
   spool: string,
 ): AsyncGenerator<Uint8Array> {
-  const { file, start, end } = wanted;
+  const { file, start, end } = range;
   if (file.size <= limits.blobChunkBytes) {
-    yield (await client.small(file.digest, wanted.url)).subarray(start, end);
+    yield (await client.small(file.digest, range.url)).subarray(start, end);
     return;
   }
-  const list = hasChunks(file) ? await listOf(client, file) : undefined;
-  if (list === undefined || !hasChunks(file)) return yield* spooled(client, wanted, spool);
-  let hasBegun = false;
+  const list = hasChunks(file) ? await fetchChunkList(client, file) : undefined;
+  if (list === undefined || !hasChunks(file)) return yield* streamViaDisk(client, range, spool);
+  let hasStarted = false;
   try {
-    for await (const piece of chunked(client, { ...wanted, file }, list)) {
-      hasBegun = true;
+    for await (const piece of streamChunks(client, { ...range, file }, list)) {
+      hasStarted = true;
       yield piece;
     }
   } catch (error) {
-    if (hasBegun || !(error instanceof NoHonestServerError)) throw error;
+    if (hasStarted || !(error instanceof NoHonestServerError)) throw error;
     // No server has chunks that match the list, so the list is wrong.
-    yield* spooled(client, wanted, spool);
+    yield* streamViaDisk(client, range, spool);
   }
 }
 
@@ -59,8 +59,11 @@ function hasChunks(file: File): file is ChunkedFile {
   return file.chunks !== undefined;
 }
 
-/** Returns the list of chunks. `undefined` if no server has one that matches: the publisher may have got it wrong. */
-async function listOf(client: MirrorClient, file: ChunkedFile): Promise<Uint8Array | undefined> {
+/** Returns the chunk list. `undefined` if no server has one that matches: the publisher's digest of it may be wrong. */
+async function fetchChunkList(
+  client: MirrorClient,
+  file: ChunkedFile,
+): Promise<Uint8Array | undefined> {
   try {
     return await client.chunkList(file);
   } catch (error) {
@@ -69,42 +72,44 @@ async function listOf(client: MirrorClient, file: ChunkedFile): Promise<Uint8Arr
   }
 }
 
-/** Fetches the next stretch while one is handed out. */
-async function* chunked(
+/** Fetches the next chunks while the current ones are being sent. */
+async function* streamChunks(
   client: MirrorClient,
   { file, start, end }: Wanted & { readonly file: ChunkedFile },
   list: Uint8Array,
 ): AsyncGenerator<Uint8Array> {
-  const chunk = limits.blobChunkBytes;
-  const last = Math.ceil(end / chunk);
-  const whole = start === 0 && end === file.size ? createHash("sha256") : undefined;
+  const chunkBytes = limits.blobChunkBytes;
+  const last = Math.ceil(end / chunkBytes);
+  const fileHash = start === 0 && end === file.size ? createHash("sha256") : undefined;
   const fetchFrom = (first: number): Promise<Uint8Array> | undefined => {
     if (first >= last) return undefined;
-    const some = client.chunks(file, list, { first, count: Math.min(stretch, last - first) });
+    const request = client.chunks(file, list, {
+      first,
+      count: Math.min(chunksPerRequest, last - first),
+    });
     // It may fail while the one before it is still being sent. The error surfaces once it is awaited.
-    some.catch(() => undefined);
-    return some;
+    request.catch(() => undefined);
+    return request;
   };
-  let first = Math.floor(start / chunk);
-  let coming = fetchFrom(first);
-  while (coming !== undefined) {
-    const bytes = await coming;
-    const at = first * chunk;
-    first += stretch;
-    coming = fetchFrom(first);
-    whole?.update(bytes);
-    // Only the publisher says that these chunks make up the file. That is checked before the last of them leaves.
-    if (coming === undefined && whole !== undefined) {
-      const isRight = whole.digest("hex") === file.digest;
-      client.judgeChunks(file.digest, isRight);
-      if (!isRight)
-        throw new NoHonestServerError("a file whose chunks are those of its digest", [], []);
+  let first = Math.floor(start / chunkBytes);
+  let pending = fetchFrom(first);
+  while (pending !== undefined) {
+    const bytes = await pending;
+    const offset = first * chunkBytes;
+    first += chunksPerRequest;
+    pending = fetchFrom(first);
+    fileHash?.update(bytes);
+    // Only the publisher claims that these chunks make up the file. Verify that before the last of them is sent.
+    if (pending === undefined && fileHash !== undefined) {
+      const matches = fileHash.digest("hex") === file.digest;
+      client.judgeChunks(file.digest, matches);
+      if (!matches) throw new NoHonestServerError("a file whose chunks match its digest", [], []);
     }
-    yield bytes.subarray(Math.max(0, start - at), Math.max(0, end - at));
+    yield bytes.subarray(Math.max(0, start - offset), Math.max(0, end - offset));
   }
 }
 
-async function* spooled(
+async function* streamViaDisk(
   client: MirrorClient,
   { file, start, end }: Wanted,
   spool: string,

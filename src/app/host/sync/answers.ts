@@ -2,40 +2,39 @@ import type { Author } from "../../../core/base/index.ts";
 import type { Question } from "../store/index.ts";
 
 /**
- * Questions of one peer that wait while another of its questions is answered. Further ones are dropped; the peer
- * retries.
+ * The number of requests of one peer that may wait while another is served. Further ones are dropped; the peer retries.
  */
 const waitingMax = 4;
 
-/** Answers the questions of each peer one at a time, in order of arrival. */
+/** Serves the requests of each peer one at a time, in order of arrival. */
 export class Answers {
-  readonly #answer: (question: Question) => Promise<void>;
+  readonly #respond: (request: Question) => Promise<void>;
   /** Bound: `waitingMax` (4) requests per peer; further ones are dropped, and the peer repeats them. */
   readonly #waiting = new Map<Author, Question[]>();
 
-  /** `answer` never rejects. */
-  constructor(answer: (question: Question) => Promise<void>) {
-    this.#answer = answer;
+  /** `respond` never rejects. */
+  constructor(respond: (request: Question) => Promise<void>) {
+    this.#respond = respond;
   }
 
-  /** Takes a question. Returns false if the peer has too many open. */
-  ask(question: Question): boolean {
-    const { peer } = question.link;
+  /** Queues a request. Returns false if the peer has too many pending. */
+  ask(request: Question): boolean {
+    const { peer } = request.link;
     const waiting = this.#waiting.get(peer);
     if (waiting === undefined) {
-      void this.#answerAll(question, peer);
+      void this.#drain(request, peer);
       return true;
     }
     if (waiting.length >= waitingMax) return false;
-    waiting.push(question);
+    waiting.push(request);
     return true;
   }
 
-  async #answerAll(first: Question, peer: Author): Promise<void> {
+  async #drain(first: Question, peer: Author): Promise<void> {
     const waiting: Question[] = [];
     this.#waiting.set(peer, waiting);
     for (let next: Question | undefined = first; next !== undefined; next = waiting.shift())
-      await this.#answer(next);
+      await this.#respond(next);
     this.#waiting.delete(peer);
   }
 }

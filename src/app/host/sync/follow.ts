@@ -9,25 +9,25 @@ import { FollowAnswers } from "./follow-answers.ts";
 import { isHeadNews } from "./head-news.ts";
 import type { Heads } from "./heads.ts";
 
-/** Answers the hosts that follow this one. */
+/** Serves new commits and checkpoints to the hosts that follow this one. */
 export class Follow {
   readonly #network: Network;
   readonly #batches: BatchArchive;
   readonly #heads: Heads;
-  readonly #news: Signal;
-  readonly #answers: FollowAnswers;
+  readonly #notifier: Signal;
+  readonly #responses: FollowAnswers;
 
-  constructor(parts: {
+  constructor(deps: {
     readonly network: Network;
     readonly batches: BatchArchive;
     readonly heads: Heads;
     readonly news: Signal;
   }) {
-    this.#network = parts.network;
-    this.#batches = parts.batches;
-    this.#heads = parts.heads;
-    this.#news = parts.news;
-    this.#answers = new FollowAnswers(parts.batches);
+    this.#network = deps.network;
+    this.#batches = deps.batches;
+    this.#heads = deps.heads;
+    this.#notifier = deps.news;
+    this.#responses = new FollowAnswers(deps.batches);
   }
 
   /** How far others can get by following this host. */
@@ -37,39 +37,43 @@ export class Follow {
     return { epoch: this.#network.epoch, commit, size: newest?.due.size ?? 0, leaseS };
   }
 
-  /** `newest` are the newest records of a writer. Faults: HISTORY_GONE, NOT_FOUND if the algorithm does not show why it decided as it did. */
+  /**
+   * Returns the votes behind the commits after `after`. `newest` are a writer's newest records. Faults: HISTORY_GONE;
+   * NOT_FOUND if the algorithm does not expose its votes.
+   */
   async outline(after: number, newest?: Value): Promise<Result<Uint8Array>> {
-    if (this.#batches.lacks(after)) return fail("HISTORY_GONE", "these commits are not kept here");
-    const outline = await this.#answers.outline(after, newest);
+    if (this.#batches.lacks(after))
+      return fail("HISTORY_GONE", "this host no longer keeps these commits; try another host");
+    const outline = await this.#responses.outline(after, newest);
     return outline === undefined
-      ? fail("NOT_FOUND", "only the dag shows the votes behind its order")
+      ? fail("NOT_FOUND", "only the dag algorithm exposes the votes behind its order")
       : ok(outline);
   }
 
   /**
    * Waits for batches after `after.commit` or a checkpoint above `after.size`, and returns them; if `after.isLazy`, it
    * returns only this host's progress. Faults: OTHER_GROUP, OTHER_EPOCH if the follower's group or epoch has ended and
-   * it does not know the next one; HISTORY_GONE if the next batch is not stored here.
+   * it does not know the next one; HISTORY_GONE if the next batch is not stored locally.
    */
   async after(after: FollowedSoFar, wait: Wait): Promise<Result<Uint8Array>> {
     const { group = this.#network.group, epoch = this.#network.epoch } = after;
-    const asked = { group, epoch, known: after.known ?? epoch, commit: after.commit };
-    const fault = stageFault(this.#network, asked);
+    const position = { group, epoch, known: after.known ?? epoch, commit: after.commit };
+    const fault = stageFault(this.#network, position);
     if (fault !== undefined) return fault;
     if (this.#batches.lacks(after.commit))
       return fail(
         "HISTORY_GONE",
-        `this host does not keep what follows commit ${after.commit}; begin with the snapshot at /.smalti/state`,
+        `this host does not keep the batches after commit ${after.commit}; start from the snapshot at /.smalti/state`,
       );
-    const isOwn = isAt({ group, epoch }, this.#network);
+    const isCurrentEpoch = isAt({ group, epoch }, this.#network);
     const head = () => this.#heads.newest;
     const certified = (): number => this.#batches.tip?.index ?? 0;
     const isNewer = (): boolean =>
       isHeadNews({ head: head(), certified: certified(), leaseS: this.#heads.leaseS }, after);
-    const hasNews = (): boolean => !isOwn || certified() > after.commit || isNewer();
-    await this.#news.until(hasNews, wait);
+    const canRespond = (): boolean => !isCurrentEpoch || certified() > after.commit || isNewer();
+    await this.#notifier.until(canRespond, wait);
     if (after.isLazy === true) return ok(encodeProgress(this.progress));
-    const note = isOwn && isNewer() ? head()?.note : undefined;
-    return ok(await this.#answers.after(after.commit, note, after.client));
+    const note = isCurrentEpoch && isNewer() ? head()?.note : undefined;
+    return ok(await this.#responses.after(after.commit, note, after.client));
   }
 }

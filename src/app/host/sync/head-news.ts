@@ -11,9 +11,9 @@ export interface Shown {
 }
 
 /**
- * Whether the head is new to a follower, and the follower can use it with the commits that it has or gets in the same
- * answer. A checkpoint is cosigned before its commit is certified. Sent alone, it would be useless to the follower,
- * which would take this host for one that only provokes requests.
+ * Whether the head is new to a follower, and usable with the commits that it has or gets in the same response. A
+ * checkpoint is cosigned before its commit is certified. Sent alone, it would be useless, and the follower would
+ * suspect this host of merely provoking requests.
  */
 export function isHeadNews(
   { head, certified, leaseS }: Shown,

@@ -12,24 +12,24 @@ export class Heads {
   #newest: CertifiedHead | undefined;
   #served: CertifiedHead | undefined;
   #leaseS = 0;
-  /** Height up to which all content is stored here. */
-  #complete: number;
+  /** Height up to which all content is stored locally. */
+  #completeHeight: number;
   /**
    * Checkpoints newer than the served one, oldest first. Bound: `incompleteMax` (1000) checkpoints; the oldest is
-   * dropped, and so are all whose content is complete.
+   * dropped, and each is removed once its content is complete.
    */
   #incomplete: CertifiedHead[] = [];
 
-  /** `kept` are the stored checkpoints, newest first. All content up to height `complete` is stored. */
-  constructor(network: Network, kept: Iterable<CertifiedHead>, complete: number) {
+  /** `stored` are the stored checkpoints, newest first. All content up to height `complete` is stored. */
+  constructor(network: Network, stored: Iterable<CertifiedHead>, complete: number) {
     this.#quorum = network.quorum;
-    this.#complete = complete;
-    for (const head of kept) {
+    this.#completeHeight = complete;
+    for (const head of stored) {
       this.#incomplete.unshift(head);
       if (head.due.height <= complete || this.#incomplete.length > incompleteMax) break;
     }
     const newest = this.#incomplete.at(-1);
-    if (newest !== undefined) this.#lead(newest);
+    if (newest !== undefined) this.#setNewest(newest);
     this.complete(complete);
   }
 
@@ -41,12 +41,12 @@ export class Heads {
     return this.#served;
   }
 
-  /** Newest height that is certified and whose content is complete here. */
+  /** Newest height that is certified and whose content is all stored locally. */
   get servedHeight(): number {
-    return Math.min(this.#complete, this.#newest?.due.height ?? 0);
+    return Math.min(this.#completeHeight, this.#newest?.due.height ?? 0);
   }
 
-  /** Whether the epoch has ended and its last checkpoint is certified here. Nothing follows in this epoch. */
+  /** Whether the epoch has ended and this host has its last certified checkpoint. Nothing follows in this epoch. */
   isOver({ membership, log }: Pick<MirrorState, "membership" | "log">): boolean {
     return membership.next !== undefined && this.#newest?.due.size === log.size;
   }
@@ -56,29 +56,29 @@ export class Heads {
     return this.#leaseS;
   }
 
-  #lead(head: CertifiedHead): void {
+  #setNewest(head: CertifiedHead): void {
     this.#newest = head;
     this.#leaseS = leaseOf(head.note, this.#quorum);
   }
 
-  /** Takes a checkpoint that was certified just now. */
+  /** Records a newly certified checkpoint. */
   certified(head: CertifiedHead): void {
-    this.#lead(head);
+    this.#setNewest(head);
     // A checkpoint that is certified again, with a newer lease, replaces the earlier one.
     this.#incomplete = this.#incomplete.filter(({ due }) => due.size !== head.due.size);
     this.#incomplete.push(head);
     if (this.#incomplete.length > incompleteMax) this.#incomplete.splice(0, 1);
-    this.complete(this.#complete);
+    this.complete(this.#completeHeight);
   }
 
-  /** Takes a checkpoint that is older than the newest, and whose content is complete. */
+  /** Records a checkpoint that is older than the newest, and whose content is complete. */
   older(head: CertifiedHead): void {
     if (head.due.size > (this.#served?.due.size ?? 0)) this.#served = head;
   }
 
-  /** Takes note that all content up to `height` is stored, and serves the newest checkpoint there. */
+  /** Records that all content up to `height` is stored, and serves the newest checkpoint up to that height. */
   complete(height: number): void {
-    this.#complete = height;
+    this.#completeHeight = height;
     for (let next = this.#incomplete[0]; next !== undefined; next = this.#incomplete[0]) {
       if (next.due.height > height) return;
       this.#served = next;

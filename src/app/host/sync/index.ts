@@ -1,3 +1,12 @@
+/**
+ * Keeps hosts up to date with the total order: following, catch-up and state transfer.
+ *
+ * - A reader long-polls its sources with `CommitPoller` (read `commit-poller.ts` first), and `FollowService` responds.
+ * - A new host loads a state snapshot with `SnapshotFetcher`, and backfills older batches with `HistoryFetcher`.
+ * - `Heads` tracks the newest certified checkpoint, and the newest one that can be served.
+ * - `MessageFeed` streams the ordered messages to clients, and `Tickets` tells submitters their position.
+ */
+
 export { Answers } from "./answers.ts";
 export { Follow } from "./follow.ts";
 export { Heads } from "./heads.ts";

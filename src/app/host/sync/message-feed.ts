@@ -12,21 +12,21 @@ import { LeastFirst, Limiter } from "../../shared/async/index.ts";
 import type { AppendedRecord } from "../gateway/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 
-/** Bytes of recent messages kept in memory for live readers. */
+/** Bytes of recent messages kept in memory for live subscribers. */
 const recentBytesMax = 16 * 1024 * 1024;
-/** Memory that a piece takes besides its messages, bytes. */
-const pieceBytes = 1024;
+/** Memory overhead of a cached commit, bytes. */
+const entryOverheadBytes = 1024;
 
-/** Numbered records whose identities are kept in memory: their clients ask for them as soon as they are ordered. */
-const recordsKept = 4096;
+/** The number of cached IDs of numbered records. Their clients request them as soon as they are ordered. */
+const recordIdsMax = 4096;
 
-/** Batches that are read from the disk at once. */
-const readsAtOnce = 4;
+/** The number of batches that are read from disk concurrently. */
+const concurrentReads = 4;
 
-/** Interval at which a quiet stream shows that it is alive, milliseconds. */
+/** Interval at which an idle stream sends a heartbeat, milliseconds. */
 const heartbeatMs = 15_000;
 
-/** Where consecutive messages are in the total order. */
+/** The position of consecutive messages in the total order. */
 export interface Place {
   readonly index: number;
   readonly count: number;
@@ -39,7 +39,7 @@ interface TailFrame {
 }
 
 /** The application messages of one commit. */
-interface Piece {
+interface CommitMessages {
   readonly commit: number;
   readonly first: number;
   readonly count: number;
@@ -51,24 +51,21 @@ interface Piece {
 export class MessageFeed {
   readonly #store: Pick<HostStore, "batches" | "past">;
   readonly #archive: Archive;
-  readonly #news: Signal;
+  readonly #notifier: Signal;
   /**
-   * Batches that are accepted and not executed yet. Bound: the batches in the executor: 256 or 32 MiB, and one more;
-   * execution removes them.
+   * Batches that are accepted and not executed yet. Bound: the executor's queue of 256 batches or 32 MiB, plus one
+   * batch; execution removes them.
    */
   readonly #accepted = new Map<number, AcceptedBatch>();
-  /** Bound: `recentBytesMax` (16 MiB) of messages, and 1 KiB per commit; the oldest are dropped. */
-  #recent: Piece[] = [];
+  /** Bound: `recentBytesMax` (16 MiB), counting the messages and 1 KiB per commit; the oldest are dropped. */
+  #recent: CommitMessages[] = [];
   #recentBytes = 0;
-  /**
-   * Client and number → identity of the record, the newest ones. Bound: `recordsKept` (4096) identities of numbered
-   * records; the oldest is dropped.
-   */
-  readonly #records = new Map<string, Digest>();
-  /** Anybody may ask for any record: one batch is read at a time. */
+  /** Client and sequence number → ID of the record. Bound: `recordIdsMax` (4096); the oldest is evicted. */
+  readonly #recordIds = new Map<string, Digest>();
+  /** Any client may request any record, so only one batch is read at a time. */
   readonly #reading = new Limiter(1);
-  /** Reads from the disk for readers that are behind. */
-  readonly #turns = new LeastFirst(readsAtOnce);
+  /** Schedules disk reads for subscribers that are behind. */
+  readonly #diskReads = new LeastFirst(concurrentReads);
   #next: number;
 
   constructor(options: {
@@ -79,7 +76,7 @@ export class MessageFeed {
   }) {
     this.#store = options.store;
     this.#archive = options.archive;
-    this.#news = options.news;
+    this.#notifier = options.news;
     this.#next = options.next;
   }
 
@@ -93,163 +90,165 @@ export class MessageFeed {
   }
 
   /**
-   * Takes the messages of an executed batch. Returns the places of those that this host submitted, by ticket. `first`
-   * is the index of the first message, `appends` the results of the clients' records.
+   * Adds the messages of an executed batch. Returns the positions of those that this host submitted, by ticket. `first`
+   * is the index of the first message, and `appends` are the results of the clients' records.
    */
   executed(
     commit: number,
     first: number,
     appends: readonly (Appended | undefined)[],
   ): ReadonlyMap<number, Result<Place>> {
-    const own = new Map<number, Result<Place>>();
+    const positions = new Map<number, Result<Place>>();
     const batch = this.#accepted.get(commit);
     this.#accepted.delete(commit);
-    if (batch === undefined) return own;
-    const plain = entriesOf(batch, messageKinds.application);
+    if (batch === undefined) return positions;
+    const plain = segmentsOfKind(batch, messageKinds.application);
     let index = first;
     for (const { segment, ticket } of plain) {
-      if (ticket !== 0) own.set(ticket, ok({ index, count: messageCount(segment) }));
+      if (ticket !== 0) positions.set(ticket, ok({ index, count: messageCount(segment) }));
       index += messageCount(segment);
     }
     const segments = plain.map(({ segment }) => segment);
-    let append = 0;
-    for (const { segment, ticket } of entriesOf(batch, messageKinds.append)) {
-      const places = appends.slice(append, append + messageCount(segment));
-      append += places.length;
-      this.#remember(segment, places);
-      const [place] = places;
-      if (ticket !== 0) own.set(ticket, placeOf(place));
-      segments.push(...newMessages(segment, (nth) => places[nth]?.isNew === true));
+    let appendIndex = 0;
+    for (const { segment, ticket } of segmentsOfKind(batch, messageKinds.append)) {
+      const results = appends.slice(appendIndex, appendIndex + messageCount(segment));
+      appendIndex += results.length;
+      this.#cacheRecordIds(segment, results);
+      const [result] = results;
+      if (ticket !== 0) positions.set(ticket, toPosition(result));
+      segments.push(...newMessages(segment, (nth) => results[nth]?.isNew === true));
     }
     const count = segments.reduce((sum, segment) => sum + messageCount(segment), 0);
-    if (count > 0) this.#keep({ commit, first, count, segments, bytes: bytesOf(segments) });
-    return own;
+    if (count > 0) this.#addRecent({ commit, first, count, segments, bytes: bytesOf(segments) });
+    return positions;
   }
 
-  /** Remembers which new records their clients' numbers have. */
-  #remember(segment: Segment, places: readonly (Appended | undefined)[]): void {
-    const isNew = [...messagesOf(segment)].filter((_, nth) => places[nth]?.isNew === true);
-    for (const wire of isNew.slice(-recordsKept)) {
+  /** Caches the IDs of the new records in a segment. */
+  #cacheRecordIds(segment: Segment, results: readonly (Appended | undefined)[]): void {
+    const newRecords = [...messagesOf(segment)].filter((_, nth) => results[nth]?.isNew === true);
+    for (const wire of newRecords.slice(-recordIdsMax)) {
       const [record, id] = [appendOf(wire), appendIdOf(wire)];
       if (record === undefined || id === undefined) continue;
-      this.#keepRecord(`${record.client} ${record.sequence}`, id);
+      this.#cacheRecordId(`${record.client} ${record.sequence}`, id);
     }
   }
 
-  #keepRecord(name: string, id: Digest): void {
-    this.#records.set(name, id);
-    const [oldest] = this.#records.keys();
-    if (this.#records.size > recordsKept && oldest !== undefined) this.#records.delete(oldest);
+  #cacheRecordId(key: string, id: Digest): void {
+    this.#recordIds.set(key, id);
+    const [oldest] = this.#recordIds.keys();
+    if (this.#recordIds.size > recordIdsMax && oldest !== undefined) this.#recordIds.delete(oldest);
   }
 
-  /** Returns which record of a client has a number, and where it is; `undefined` if none is remembered. */
+  /**
+   * Returns the ID and the position of a client's record with this sequence number; `undefined` if none is remembered.
+   */
   async recordAt(client: PublicKey, sequence: number): Promise<AppendedRecord | undefined> {
-    const place = this.#archive.placeOf(client, sequence);
-    if (place === undefined) return undefined;
-    const { first: index, count } = place;
-    const name = `${client} ${sequence}`;
-    const recent = this.#records.get(name);
+    const position = this.#archive.placeOf(client, sequence);
+    if (position === undefined) return undefined;
+    const { first: index, count } = position;
+    const key = `${client} ${sequence}`;
+    const recent = this.#recordIds.get(key);
     if (recent !== undefined) return { index, count, record: recent };
     const record = await this.#reading.run(() => this.#storedRecord({ client, sequence, index }));
-    if (record !== undefined) this.#keepRecord(name, record);
+    if (record !== undefined) this.#cacheRecordId(key, record);
     return { index, count, record };
   }
 
-  async #storedRecord(of: {
+  async #storedRecord(query: {
     readonly client: PublicKey;
     readonly sequence: number;
     readonly index: number;
   }): Promise<Digest | undefined> {
-    const commit = this.#archive.messageCommit(of.index)?.commit;
+    const commit = this.#archive.messageCommit(query.index)?.commit;
     const batch = commit === undefined ? undefined : await this.#store.batches.batch(commit);
     if (commit === undefined || batch === undefined) return undefined;
     const isNew = this.#archive.appended(commit);
-    const records = entriesOf(batch, messageKinds.append).flatMap(({ segment }) => [
+    const records = segmentsOfKind(batch, messageKinds.append).flatMap(({ segment }) => [
       ...messagesOf(segment),
     ]);
     const found = records.find((wire, nth) => {
       const record = isNew[nth] === 1 ? appendOf(wire) : undefined;
-      return record?.client === of.client && record.sequence === of.sequence;
+      return record?.client === query.client && record.sequence === query.sequence;
     });
     return found && appendIdOf(found);
   }
 
-  #keep(piece: Piece): void {
-    this.#next = piece.first + piece.count;
-    this.#recent.push(piece);
-    this.#recentBytes += piece.bytes + pieceBytes;
+  #addRecent(entry: CommitMessages): void {
+    this.#next = entry.first + entry.count;
+    this.#recent.push(entry);
+    this.#recentBytes += entry.bytes + entryOverheadBytes;
     while (this.#recentBytes > recentBytesMax && this.#recent.length > 1) {
-      this.#recentBytes -= (this.#recent.shift()?.bytes ?? 0) + pieceBytes;
+      this.#recentBytes -= (this.#recent.shift()?.bytes ?? 0) + entryOverheadBytes;
     }
   }
 
   /**
-   * Streams messages from an index on, until the host leaves the epoch. The reader then requests the rest anew. Fault:
-   * HISTORY_GONE if the first of them is not stored here, nor being fetched.
+   * Streams messages from an index on, until the host leaves the epoch. The subscriber then requests the rest again.
+   * Fault: HISTORY_GONE if the first message is neither stored locally nor being fetched.
    */
   async tail(from: number, signal: AbortSignal): Promise<Result<AsyncGenerator<TailFrame>>> {
-    const isOwed = from >= this.#next || this.#store.past.isComing;
-    if (!isOwed && (await this.#pieceWith(from)) === undefined)
-      return fail("HISTORY_GONE", `message ${from} is not stored here; ask another host`);
+    const isExpected = from >= this.#next || this.#store.past.isComing;
+    if (!isExpected && (await this.#commitContaining(from)) === undefined)
+      return fail("HISTORY_GONE", `message ${from} is not stored on this host; try another host`);
     return ok(this.#stream(from, signal));
   }
 
   async *#stream(from: number, signal: AbortSignal): AsyncGenerator<TailFrame> {
     let next = from;
-    let had = 0;
-    // Empty frames show the reader, and proxies on the way, that the stream is alive.
+    let sentBytes = 0;
+    // Empty frames are heartbeats, for the subscriber and for proxies in between.
     yield { first: next, segments: [] };
-    let saidMs = performance.now();
-    while (!signal.aborted && !this.#news.isClosed) {
-      if (performance.now() - saidMs > heartbeatMs) {
-        saidMs = performance.now();
+    let lastHeartbeatMs = performance.now();
+    while (!signal.aborted && !this.#notifier.isClosed) {
+      if (performance.now() - lastHeartbeatMs > heartbeatMs) {
+        lastHeartbeatMs = performance.now();
         yield { first: next, segments: [] };
       }
-      const piece = next < this.#next ? await this.#pieceWith(next, had) : undefined;
-      if (piece === undefined) {
-        await this.#news.next(1000);
+      const entry = next < this.#next ? await this.#commitContaining(next, sentBytes) : undefined;
+      if (entry === undefined) {
+        await this.#notifier.next(1000);
         continue;
       }
-      yield { first: next, segments: dropMessages(piece.segments, next - piece.first) };
-      next = piece.first + piece.count;
-      had += bytesOf(piece.segments);
+      yield { first: next, segments: dropMessages(entry.segments, next - entry.first) };
+      next = entry.first + entry.count;
+      sentBytes += bytesOf(entry.segments);
     }
   }
 
-  /** `had`: the bytes that the reader has received so far. */
-  async #pieceWith(index: number, had = 0): Promise<Piece | undefined> {
+  /** `sentBytes` is what the subscriber has received so far. */
+  async #commitContaining(index: number, sentBytes = 0): Promise<CommitMessages | undefined> {
     const recent = this.#recent.find(
-      (piece) => piece.first <= index && index < piece.first + piece.count,
+      (entry) => entry.first <= index && index < entry.first + entry.count,
     );
-    return recent ?? this.#turns.run(had, () => this.#fromDisk(index));
+    return recent ?? this.#diskReads.run(sentBytes, () => this.#readFromDisk(index));
   }
 
-  async #fromDisk(index: number): Promise<Piece | undefined> {
-    const place = this.#archive.messageCommit(index);
-    if (place === undefined) return undefined;
-    const batch = await this.#store.batches.batch(place.commit);
+  async #readFromDisk(index: number): Promise<CommitMessages | undefined> {
+    const position = this.#archive.messageCommit(index);
+    if (position === undefined) return undefined;
+    const batch = await this.#store.batches.batch(position.commit);
     const all = batch?.payloads.flatMap(({ segments }) => segments) ?? [];
-    const isNew = this.#archive.appended(place.commit);
-    let append = 0;
+    const isNew = this.#archive.appended(position.commit);
+    let appendIndex = 0;
     const numbered = all
       .filter(({ kind }) => kind === messageKinds.append)
-      .flatMap((segment) => newMessages(segment, () => isNew[append++] === 1));
+      .flatMap((segment) => newMessages(segment, () => isNew[appendIndex++] === 1));
     const segments = [...all.filter(({ kind }) => kind === messageKinds.application), ...numbered];
     const count = segments.reduce((sum, segment) => sum + messageCount(segment), 0);
-    // The batch is missing here, or one after it.
-    if (index >= place.first + count) return undefined;
-    return { commit: place.commit, first: place.first, count, segments, bytes: 0 };
+    // This batch, or a later one, is not stored locally.
+    if (index >= position.first + count) return undefined;
+    return { commit: position.commit, first: position.first, count, segments, bytes: 0 };
   }
 }
 
-function placeOf(place: Appended | undefined): Result<Place> {
-  return place === undefined
+function toPosition(result: Appended | undefined): Result<Place> {
+  return result === undefined
     ? fail("OLD_SEQUENCE", "this sequence number of the client is no longer remembered")
-    : ok({ index: place.first, count: place.count });
+    : ok({ index: result.first, count: result.count });
 }
 
 /** Returns the segments of a kind in order, with their tickets (0 if another host submitted them). */
-function entriesOf(
+function segmentsOfKind(
   { payloads }: AcceptedBatch,
   kind: number,
 ): { readonly segment: Segment; readonly ticket: number }[] {
@@ -276,13 +275,14 @@ function bytesOf(segments: readonly Segment[]): number {
 
 /** Returns the segments without their first `count` messages. */
 function dropMessages(segments: readonly Segment[], count: number): readonly Segment[] {
-  let left = count;
-  const kept: Segment[] = [];
+  let toDrop = count;
+  const remaining: Segment[] = [];
   for (const segment of segments) {
-    const here = messageCount(segment);
-    if (left === 0) kept.push(segment);
-    else if (left < here) kept.push(segmentOf(segment.kind, [...messagesOf(segment)].slice(left)));
-    left = Math.max(0, left - here);
+    const segmentCount = messageCount(segment);
+    if (toDrop === 0) remaining.push(segment);
+    else if (toDrop < segmentCount)
+      remaining.push(segmentOf(segment.kind, [...messagesOf(segment)].slice(toDrop)));
+    toDrop = Math.max(0, toDrop - segmentCount);
   }
-  return kept;
+  return remaining;
 }

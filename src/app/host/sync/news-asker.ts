@@ -14,28 +14,28 @@ import type { Neighbours } from "../discovery/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { type News, newsShape } from "./news.ts";
 
-/** How long a source may wait for news before it answers that there are none, seconds. */
+/** How long a source may hold a long poll before it responds that it has no new commits, seconds. */
 const waitS = 20;
 
-/** Longest time between two looks for due requests, milliseconds: with requests in flight, and without. */
-const lookMs = { busy: 5000, idle: 500 };
+/** Longest interval between two checks for due requests, milliseconds: with requests in flight, and without. */
+const pollMs = { busy: 5000, idle: 500 };
 
-/** Takes the answers of sources. */
+/** Consumes the responses of sources. */
 export interface NewsTaker {
   readonly protocol: Protocol;
-  /** How far this host is. */
+  /** This host's progress. */
   readonly progress: Progress;
   /** Group and epoch that this host follows, as a URL query. */
   readonly stage: string;
   /** Whether requests may be made now. */
   readonly mayAsk: boolean;
-  /** Whether enough sources have answered since the start. */
+  /** Whether enough sources have responded since the start. */
   readonly isReady: boolean;
-  /** Whether there are news for certain. A source that has none does not help. */
+  /** Whether newer commits certainly exist. A source that has none is then of no help. */
   readonly isBehind: boolean;
-  /** Processes news. Resolves once their records are durable and their effects performed. */
-  take(source: string, news: News): Promise<Result<void>>;
-  /** The source has no news for this host. */
+  /** Applies a response. Resolves once its records are durable and its effects performed. */
+  take(source: string, response: News): Promise<Result<void>>;
+  /** The source has nothing new for this host. */
   onNothing(source: string): void;
   onSilence(source: string, error: unknown): Promise<void>;
   onFalse(source: string, fault: Fault): void;
@@ -43,52 +43,54 @@ export interface NewsTaker {
   onNobody(): void;
 }
 
-/** Makes the requests for news. The broadcast decides which sources to ask, and how. */
+/** Long-polls sources for new commits. The broadcast strategy decides which sources to poll, and how. */
 export class NewsAsker {
   readonly #broadcast: Broadcast;
-  readonly #taker: NewsTaker;
+  readonly #consumer: NewsTaker;
   readonly #log: Log;
-  /** Name under which sources keep a place for this follower; `undefined` if it needs none. */
-  readonly #name: string | undefined;
-  readonly #reach: Reach | undefined;
+  /** Name under which sources reserve a follower slot for this host; `undefined` if it needs none. */
+  readonly #followerName: string | undefined;
+  readonly #ssrfGuard: Reach | undefined;
   readonly #stop = new AbortController();
-  /** Bound: requests for news: *f* + 1, at most twice that, and one per announcement; each ends by its time-out. */
-  readonly #asking = new Set<Promise<void>>();
+  /**
+   * Requests in flight. Bound: usually *f* + 1 and at most twice that, plus one per announcement; each has a timeout.
+   */
+  readonly #inFlight = new Set<Promise<void>>();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(of: {
+  constructor(deps: {
     readonly broadcast: Broadcast;
     readonly taker: NewsTaker;
     readonly log: Log;
-    /** Set if some sources are hosts that this one learnt of from others. These serve a limited number of followers. */
+    /** Set if some sources were learnt through gossip. These serve a limited number of followers. */
     readonly neighbours: Pick<Neighbours, "reach" | "followerName"> | undefined;
   }) {
-    this.#reach = of.neighbours?.reach;
-    this.#broadcast = of.broadcast;
-    this.#taker = of.taker;
-    this.#log = of.log;
-    this.#name = of.neighbours?.followerName;
+    this.#ssrfGuard = deps.neighbours?.reach;
+    this.#broadcast = deps.broadcast;
+    this.#consumer = deps.taker;
+    this.#log = deps.log;
+    this.#followerName = deps.neighbours?.followerName;
   }
 
   get signal(): AbortSignal {
     return this.#stop.signal;
   }
 
-  /** Makes the requests that are due. */
+  /** Sends the requests that are due. */
   look(): void {
     clearTimeout(this.#timer);
     if (this.#stop.signal.aborted) return;
     const now = Date.now();
-    const asks = this.#taker.mayAsk ? this.#broadcast.due(now) : [];
-    for (const ask of asks) {
-      const asking = this.#ask(ask).finally(() => this.#asking.delete(asking));
-      this.#asking.add(asking);
+    const requests = this.#consumer.mayAsk ? this.#broadcast.due(now) : [];
+    for (const request of requests) {
+      const pending = this.#send(request).finally(() => this.#inFlight.delete(pending));
+      this.#inFlight.add(pending);
     }
-    if (this.#asking.size === 0) this.#taker.onNobody();
+    if (this.#inFlight.size === 0) this.#consumer.onNobody();
     // While requests are in flight, every event that makes another one due calls this method.
-    const mostMs = this.#asking.size > 0 ? lookMs.busy : lookMs.idle;
-    const inMs = Math.max(10, Math.min(this.#broadcast.wakeMs(now) - now, mostMs));
-    this.#timer = setTimeout(() => this.look(), inMs);
+    const maxDelayMs = this.#inFlight.size > 0 ? pollMs.busy : pollMs.idle;
+    const delayMs = Math.max(10, Math.min(this.#broadcast.wakeMs(now) - now, maxDelayMs));
+    this.#timer = setTimeout(() => this.look(), delayMs);
   }
 
   /** Cancels all requests in flight, and makes no more. */
@@ -99,77 +101,78 @@ export class NewsAsker {
 
   async stop(): Promise<void> {
     this.abort();
-    await Promise.all(this.#asking);
+    await Promise.all(this.#inFlight);
   }
 
-  async #ask(ask: Ask): Promise<void> {
-    const told = await this.#tell(ask);
+  async #send(request: Ask): Promise<void> {
+    const outcome = await this.#fetchAndApply(request);
     if (this.#stop.signal.aborted) return;
-    this.#broadcast.told(ask, told, Date.now());
-    // Answers that arrive together are all counted before the next look.
+    this.#broadcast.told(request, outcome, Date.now());
+    // Responses that arrive together are all counted before the next poll.
     queueMicrotask(() => this.look());
   }
 
-  async #tell(ask: Ask): Promise<Told> {
-    const { source } = ask;
+  async #fetchAndApply(request: Ask): Promise<Told> {
+    const { source } = request;
     try {
-      const bytes = await this.#bytesOf(ask);
-      return ask.how === "lazy"
+      const bytes = await this.#fetch(request);
+      return request.how === "lazy"
         ? this.#onProgress(source, bytes)
-        : await this.#onNews(source, bytes);
+        : await this.#onCommits(source, bytes);
     } catch (error) {
       if (this.#stop.signal.aborted) return "silent";
       if (error instanceof ServerError && error.code === "NO_PLACE") return "full";
-      this.#log.debug({ source, reason: String(error) }, "follow: no answer");
-      await this.#taker.onSilence(source, error);
+      this.#log.debug({ source, reason: String(error) }, "follow: no response from the source");
+      await this.#consumer.onSilence(source, error);
       return "silent";
     }
   }
 
   #onProgress(source: string, bytes: Uint8Array): Told {
-    const ahead = readProgress(bytes);
-    if (!ahead.ok) return this.#onFalse(source, ahead.error);
-    return isAhead(ahead.value, this.#taker.progress)
-      ? { ahead: ahead.value }
-      : this.#onNothing(source);
+    const progress = readProgress(bytes);
+    if (!progress.ok) return this.#onInvalid(source, progress.error);
+    return isAhead(progress.value, this.#consumer.progress)
+      ? { ahead: progress.value }
+      : this.#onNoCommits(source);
   }
 
-  async #onNews(source: string, bytes: Uint8Array): Promise<Told> {
-    const { protocol, progress: before } = this.#taker;
-    const news = read(bytes, newsShape(protocol), "answer");
-    if (!news.ok) return this.#onFalse(source, news.error);
-    if (protocol.isEmptyRange(news.value.range) && news.value.note === null)
-      return this.#onNothing(source);
-    const taken = await this.#taker.take(source, news.value);
-    if (!taken.ok) return this.#onFalse(source, taken.error);
-    return isAhead(this.#taker.progress, before) ? "news" : "nothing";
+  async #onCommits(source: string, bytes: Uint8Array): Promise<Told> {
+    const { protocol, progress: before } = this.#consumer;
+    const response = read(bytes, newsShape(protocol), "response");
+    if (!response.ok) return this.#onInvalid(source, response.error);
+    if (protocol.isEmptyRange(response.value.range) && response.value.note === null)
+      return this.#onNoCommits(source);
+    const applied = await this.#consumer.take(source, response.value);
+    if (!applied.ok) return this.#onInvalid(source, applied.error);
+    return isAhead(this.#consumer.progress, before) ? "news" : "nothing";
   }
 
-  #onNothing(source: string): Told {
-    this.#taker.onNothing(source);
-    return this.#taker.isBehind ? "silent" : "nothing";
+  #onNoCommits(source: string): Told {
+    this.#consumer.onNothing(source);
+    return this.#consumer.isBehind ? "silent" : "nothing";
   }
 
-  #onFalse(source: string, fault: Fault): Told {
-    this.#taker.onFalse(source, fault);
+  #onInvalid(source: string, fault: Fault): Told {
+    this.#consumer.onFalse(source, fault);
     return "false";
   }
 
-  #bytesOf({ source, how }: Ask): Promise<Uint8Array> {
-    const { progress, stage } = this.#taker;
+  #fetch({ source, how: mode }: Ask): Promise<Uint8Array> {
+    const { progress, stage } = this.#consumer;
     const { commit, size, leaseS } = progress;
     const after = `after=${commit}&size=${size}&lease=${leaseS}&${stage}`;
-    const tell = how === "lazy" ? "&tell=progress" : "";
-    const place = how === "now" || this.#name === undefined ? "" : `&by=${this.#name}`;
-    // The first answers after a start should come at once: they show that sources are there. Hosts that all lack the same
-    // would wait for one another.
-    const { isReady, isBehind } = this.#taker;
-    const wait = how === "now" || !isReady || isBehind ? 0 : waitS;
-    const url = `${source}/.smalti/v1/commits?${after}&wait=${wait}${tell}${place}`;
+    const progressQuery = mode === "lazy" ? "&tell=progress" : "";
+    const slotQuery =
+      mode === "now" || this.#followerName === undefined ? "" : `&by=${this.#followerName}`;
+    // The first responses after a start should come at once: they show that the sources are up. Hosts that all lack the
+    // same commits would wait for one another.
+    const { isReady, isBehind } = this.#consumer;
+    const wait = mode === "now" || !isReady || isBehind ? 0 : waitS;
+    const url = `${source}/.smalti/v1/commits?${after}&wait=${wait}${progressQuery}${slotQuery}`;
     return askBytes(url, limits.frameBytesMax, {
       signal: this.#stop.signal,
       timeoutMs: (wait + 15) * 1000,
-      reach: this.#reach,
+      reach: this.#ssrfGuard,
     });
   }
 }

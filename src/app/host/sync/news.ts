@@ -1,13 +1,13 @@
 import { fields, optional, type Shape, text } from "../../../core/codec/index.ts";
 import type { BatchRange, Protocol } from "../../../core/consensus/index.ts";
 
-/** A source's answer to a follower: certified batches, and a checkpoint note if there is a new one. */
+/** A source's response to a follower: certified batches, and a checkpoint note if there is a new one. */
 export interface News {
   readonly range: BatchRange;
   readonly note: string | null;
 }
 
-/** Returns the shape that decodes an answer. It verifies nothing. */
+/** Returns the shape that decodes a response. It verifies nothing. */
 export function newsShape(protocol: Protocol): Shape<News> {
   return (value, what) => {
     const [range, note] = fields(2)(value, what);

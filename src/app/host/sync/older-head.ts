@@ -13,22 +13,27 @@ const noteBytesMax = 65_536;
  * served one.
  */
 export async function olderHead(
-  of: {
+  deps: {
     readonly heads: Heads;
     readonly archive: Archive;
     readonly network: Network;
   },
   source: string,
-  { verifier, reach }: { readonly verifier: Verifier; readonly reach: Reach | undefined },
+  {
+    verifier,
+    reach: ssrfGuard,
+  }: { readonly verifier: Verifier; readonly reach: Reach | undefined },
 ): Promise<CertifiedHead | undefined> {
-  const { heads, archive, network } = of;
+  const { heads, archive, network } = deps;
   const { servedHeight } = heads;
   if ((heads.newest?.due.height ?? 0) <= servedHeight) return undefined;
   const due = archive.dueUpTo(servedHeight);
   if (due === undefined || due.height === 0 || due.size <= (heads.served?.due.size ?? 0))
     return undefined;
   const url = `${source}/.smalti/checkpoint/${due.size}`;
-  const note = (await askBytes(url, noteBytesMax, { timeoutMs: 5000, reach })).toString();
+  const note = (
+    await askBytes(url, noteBytesMax, { timeoutMs: 5000, reach: ssrfGuard })
+  ).toString();
   const verified = verifyNote(note, { ...network, verifier });
   if (!verified.ok || !equalBytes(verified.value.checkpoint.root, due.root)) return undefined;
   return { due, note: verified.value.note };

@@ -10,11 +10,12 @@ import type { HostStore } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { newsShape } from "./news.ts";
 
-/** Pause after an answer without progress, milliseconds. */
+/** Pause after a response without progress, milliseconds. */
 const pauseMs = 1000;
 
 /**
- * Fetches the batches before the snapshot with which this host began, epoch by epoch. They are stored, not executed.
+ * Backfills the batches before the state snapshot from which this host started, epoch by epoch. They are stored, not
+ * executed.
  */
 export class PastFetcher {
   readonly #store: HostStore;
@@ -24,26 +25,23 @@ export class PastFetcher {
   readonly #log: Log;
   readonly #stop = new AbortController();
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
-  /**
-   * Sources that were asked for the next batches, and those of them that dropped these. Bound: the sources; cleared by
-   * each useful answer.
-   */
-  readonly #asked = new Set<string>();
-  /** Bound: the sources; cleared by each useful answer. */
-  readonly #without = new Set<string>();
+  /** Sources that were asked for the next batches. Bound: one entry per source; each useful response clears it. */
+  readonly #tried = new Set<string>();
+  /** Sources that have pruned the next batches. Bound: one entry per source; each useful response clears it. */
+  readonly #pruned = new Set<string>();
 
-  constructor(parts: {
+  constructor(deps: {
     readonly store: HostStore;
     readonly network: Network;
     readonly sources: () => readonly string[];
     readonly verifier: Verifier;
     readonly log: Log;
   }) {
-    this.#store = parts.store;
-    this.#epochs = lineageOf(parts.network);
-    this.#sources = parts.sources;
-    this.#verifier = parts.verifier;
-    this.#log = parts.log;
+    this.#store = deps.store;
+    this.#epochs = lineageOf(deps.network);
+    this.#sources = deps.sources;
+    this.#verifier = deps.verifier;
+    this.#log = deps.log;
   }
 
   stop(): void {
@@ -51,32 +49,32 @@ export class PastFetcher {
   }
 
   /**
-   * Whether the next batches can be had. They are lost if every source has dropped them. If up to f + c sources give no
-   * answer, they may be down, or may be faulty and never answer.
+   * Whether the next batches can still be fetched. They are lost if every source has pruned them. Up to f + c sources
+   * that do not respond may be down, or may be faulty and never respond.
    */
-  get #hope(): "soon" | "later" | "none" {
+  get #availability(): "soon" | "later" | "none" {
     const { faults } = this.#epochs.at(-1) ?? { faults: { f: 0, c: 0 } };
     const { length } = this.#sources();
-    if (this.#asked.size < length || this.#without.size === 0) return "soon";
-    if (this.#without.size >= length) return "none";
-    return this.#without.size >= length - faults.f - faults.c ? "later" : "soon";
+    if (this.#tried.size < length || this.#pruned.size === 0) return "soon";
+    if (this.#pruned.size >= length) return "none";
+    return this.#pruned.size >= length - faults.f - faults.c ? "later" : "soon";
   }
 
   /**
-   * Fetches until no batch is missing that any source still has, or until stopped. Returns false if it is worth another
-   * try later. Rejects with STORAGE_*.
+   * Fetches until no batch is missing that any source still has, or until stopped. Returns false if the caller should
+   * try again later. Rejects with STORAGE_*.
    */
   async run(): Promise<boolean> {
-    this.#asked.clear();
-    this.#without.clear();
+    this.#tried.clear();
+    this.#pruned.clear();
     while (!this.#stop.signal.aborted) {
       const after = this.#firstGap();
       if (after === undefined) return true;
-      const hope = this.#hope;
-      if (hope !== "soon") return this.#giveUp(after, hope === "none");
+      const availability = this.#availability;
+      if (availability !== "soon") return this.#giveUp(after, availability === "none");
       const hasMore = await this.#fetchAfter(after).catch((error: unknown) => {
         if (error instanceof StorageError) throw error;
-        this.#log.debug({ after, reason: String(error) }, "history: no answer");
+        this.#log.debug({ after, reason: String(error) }, "history: no response from the source");
         return false;
       });
       if (!hasMore)
@@ -85,11 +83,11 @@ export class PastFetcher {
     return true;
   }
 
-  #giveUp(after: number, isForEver: boolean): boolean {
-    const who = isForEver ? "no source" : "no source that answers";
-    this.#log.warn({ after }, `history: ${who} has the batches after this one any more`);
-    if (isForEver) this.#store.past.complete();
-    return isForEver;
+  #giveUp(after: number, isPermanent: boolean): boolean {
+    const subject = isPermanent ? "no source" : "no reachable source";
+    this.#log.warn({ after }, `history: ${subject} still has the batches after this commit`);
+    if (isPermanent) this.#store.past.complete();
+    return isPermanent;
   }
 
   /** Returns the last batch before the first missing one; `undefined` if none is missing. */
@@ -99,14 +97,14 @@ export class PastFetcher {
     if (until === undefined) return undefined;
     let after = until;
     while (batches.has(after + 1)) after++;
-    const began = this.#epochs.at(-1)?.parent?.at.commit.index ?? 0;
-    if (after < began) return after;
+    const epochStart = this.#epochs.at(-1)?.parent?.at.commit.index ?? 0;
+    if (after < epochStart) return after;
     past.complete();
     return undefined;
   }
 
   /** Returns the network that accepted the batch after `after`, and the point before that batch. */
-  async #placeAfter(
+  async #positionAfter(
     after: number,
   ): Promise<{ readonly network: Network; readonly point: BatchPoint }> {
     const later = this.#epochs.findIndex(({ parent }) => (parent?.at.commit.index ?? 0) > after);
@@ -120,33 +118,32 @@ export class PastFetcher {
 
   async #fetchAfter(after: number): Promise<boolean> {
     const all = this.#sources();
-    const open = all.filter((one) => !this.#asked.has(one));
-    const sources = open.length > 0 ? open : all;
+    const untried = all.filter((source) => !this.#tried.has(source));
+    const sources = untried.length > 0 ? untried : all;
     const source = sources[this.#random.below(Math.max(1, sources.length))];
     if (source === undefined) return false;
-    this.#asked.add(source);
-    const { network, point } = await this.#placeAfter(after);
+    this.#tried.add(source);
+    const { network, point } = await this.#positionAfter(after);
     const { group, epoch, consensus } = network;
     const known = this.#epochs.at(-1)?.epoch ?? epoch;
-    const stage = `group=${group}&epoch=${epoch}&known=${known}`;
-    const url = `${source}/.smalti/v1/commits?after=${after}&wait=0&${stage}`;
-    const answer = await askBytes(url, limits.frameBytesMax, { signal: this.#stop.signal }).catch(
+    const epochQuery = `group=${group}&epoch=${epoch}&known=${known}`;
+    const url = `${source}/.smalti/v1/commits?after=${after}&wait=0&${epochQuery}`;
+    const bytes = await askBytes(url, limits.frameBytesMax, { signal: this.#stop.signal }).catch(
       (error: unknown) => {
-        if (error instanceof ServerError && error.code === "HISTORY_GONE")
-          this.#without.add(source);
+        if (error instanceof ServerError && error.code === "HISTORY_GONE") this.#pruned.add(source);
         throw error;
       },
     );
-    const news = read(answer, newsShape(consensus), "answer");
-    if (!news.ok) return false;
+    const response = read(bytes, newsShape(consensus), "response");
+    if (!response.ok) return false;
     const end = this.#epochs.find(({ parent }) => parent?.network === network)?.parent?.at.commit;
-    const verified = consensus.verifyRange(news.value.range, point, {
+    const verified = consensus.verifyRange(response.value.range, point, {
       verifier: this.#verifier,
       ...(end === undefined ? {} : { until: end }),
     });
     if (!verified.ok || verified.value.batches.length === 0) return false;
-    this.#asked.clear();
-    this.#without.clear();
+    this.#tried.clear();
+    this.#pruned.clear();
     await this.#store.past.keep(verified.value.batches, verified.value.certificate);
     return true;
   }

@@ -3,7 +3,8 @@ import type { HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 
 /**
- * Reads batches back that execution left in the log. Returns none if they cannot be read; execution then asks again.
+ * Reads batches from the write-ahead log that execution did not keep in memory. Returns none if they cannot be read;
+ * execution then requests them again.
  */
 export async function readBack(
   {
@@ -17,7 +18,10 @@ export async function readBack(
     return await store.batches.batches(range.after, range.until);
   } catch (error) {
     metrics.dropped.inc({ code: "STORAGE_LOG_CORRUPT" });
-    log.error({ reason: String(error) }, "cannot read the batches to execute from the log");
+    log.error(
+      { reason: String(error) },
+      "cannot read the batches to execute from the write-ahead log",
+    );
     return [];
   }
 }

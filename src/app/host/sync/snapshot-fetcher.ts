@@ -7,28 +7,30 @@ import { mostOf } from "../../client/trees/index.ts";
 import { Avoided, askBytes } from "../../shared/http/index.ts";
 import { listOf, type NamedSnapshot, type SnapshotFiles } from "../store/index.ts";
 
-/** Pieces requested at the same time. */
-const piecesAtOnce = 6;
+/** The number of pieces that are requested concurrently. */
+const concurrentPieces = 6;
 /**
- * A server that did not answer is avoided for `lateMs` milliseconds. The transfer is given up after `fruitlessMs`
+ * A server that did not respond is skipped for `backoffMs` milliseconds. The transfer is abandoned after `noProgressMs`
  * without a new piece.
  */
-const lateMs = 3000;
-const fruitlessMs = 30_000;
+const backoffMs = 3000;
+const noProgressMs = 30_000;
 const offerTimeoutMs = 4000;
 
-/** Progress of a transfer: `pieces` have arrived, out of `of`. */
+/** Progress of a transfer: `pieces` have arrived, out of `total`. */
 export interface TransferProgress {
   readonly pieces: number;
   readonly of: number;
 }
 
-/** Returns the newest snapshot that one of most servers proves to be the network's. */
+/**
+ * Asks the servers for their state snapshots, waits for most of them, and returns the newest one with a valid proof.
+ */
 export async function newestOffer(
   servers: readonly string[],
   trust: Trust,
 ): Promise<NamedSnapshot | undefined> {
-  const offersOf = async (
+  const fetchOffer = async (
     server: string,
     signal: AbortSignal,
   ): Promise<readonly NamedSnapshot[]> => {
@@ -37,13 +39,14 @@ export async function newestOffer(
     const offer = verifyOffer(trust, wire);
     return offer.ok ? [offer.value] : [];
   };
-  const offers = (await mostOf(servers, offersOf)).flat();
+  const offers = (await mostOf(servers, fetchOffer)).flat();
   return offers.sort((a, b) => b.epoch - a.epoch)[0];
 }
 
 /**
- * Fetches all pieces of a snapshot that are not stored yet, from several servers at once. Pieces are requested by
- * digest from every server, not only from the one that made the offer, so a lying server cannot block the transfer.
+ * State transfer: fetches all pieces of a snapshot that are not stored yet, from several servers at once. Pieces are
+ * requested by digest from every server, not only from the one that made the offer, so a Byzantine server cannot block
+ * the transfer.
  */
 export class SnapshotFetcher {
   readonly #offer: NamedSnapshot;
@@ -51,33 +54,33 @@ export class SnapshotFetcher {
   readonly #files: SnapshotFiles;
   readonly #signal: AbortSignal;
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
-  readonly #late = new Avoided({ firstMs: lateMs, longestMs: lateMs });
-  /** Servers that sent bytes with another digest than the requested one. Bound: one transfer: the sources. */
-  readonly #liars = new Set<string>();
+  readonly #backoff = new Avoided({ firstMs: backoffMs, longestMs: backoffMs });
+  /** Servers that sent bytes which do not match the requested digest. Bound: one entry per server, for one transfer. */
+  readonly #faulty = new Set<string>();
   /** When the last piece arrived or was found on the disk. */
-  #lastMs = 0;
+  #lastProgressMs = 0;
   progress: TransferProgress = { pieces: 0, of: 0 };
 
   constructor(
     offer: NamedSnapshot,
-    by: {
+    deps: {
       readonly servers: () => readonly string[];
       readonly files: SnapshotFiles;
       readonly signal: AbortSignal;
     },
   ) {
     this.#offer = offer;
-    this.#servers = by.servers;
-    this.#files = by.files;
-    this.#signal = by.signal;
+    this.#servers = deps.servers;
+    this.#files = deps.files;
+    this.#signal = deps.signal;
   }
 
   /** Returns true once all pieces are stored; false if it was stopped, or no piece arrived for half a minute. */
   async run(): Promise<boolean> {
-    this.#lastMs = performance.now();
+    this.#lastProgressMs = performance.now();
     if (!(await this.#fetch(this.#offer))) return false;
     const list = await listOf(this.#files, this.#offer);
-    // A list that a quorum confirmed and this host cannot decode would be the same the next time.
+    // A retry would not help: a quorum confirmed this list, and this host cannot decode it.
     if (!list.ok || list.value.epoch !== this.#offer.epoch) return false;
     const missing = [...list.value.pieces];
     this.progress = { pieces: 0, of: missing.length };
@@ -87,45 +90,48 @@ export class SnapshotFetcher {
         this.progress = { ...this.progress, pieces: this.progress.pieces + 1 };
       }
     };
-    await Promise.all(Array.from({ length: piecesAtOnce }, work));
+    await Promise.all(Array.from({ length: concurrentPieces }, work));
     return this.progress.pieces === this.progress.of;
   }
 
   async #fetch(ref: SnapshotRef): Promise<boolean> {
     if ((await this.#files.read(ref)) !== undefined) {
       // Checking stored pieces takes time too.
-      this.#lastMs = performance.now();
+      this.#lastProgressMs = performance.now();
       return true;
     }
-    while (!this.#signal.aborted && performance.now() < this.#lastMs + fruitlessMs) {
-      const server = this.#choose();
-      const bytes = server === undefined ? undefined : await this.#ask(server, ref);
+    while (!this.#signal.aborted && performance.now() < this.#lastProgressMs + noProgressMs) {
+      const server = this.#chooseServer();
+      const bytes = server === undefined ? undefined : await this.#requestPiece(server, ref);
       if (bytes === undefined) {
         await sleep(100, undefined, { signal: this.#signal }).catch(() => undefined);
         continue;
       }
       await this.#files.put(ref, bytes);
-      this.#lastMs = performance.now();
+      this.#lastProgressMs = performance.now();
       return true;
     }
     return false;
   }
 
-  #choose(): string | undefined {
-    const free = this.#servers().filter(
-      (server) => !this.#liars.has(server) && !this.#late.has(server),
+  #chooseServer(): string | undefined {
+    const available = this.#servers().filter(
+      (server) => !this.#faulty.has(server) && !this.#backoff.has(server),
     );
-    return free[this.#random.below(Math.max(1, free.length))];
+    return available[this.#random.below(Math.max(1, available.length))];
   }
 
-  async #ask(server: string, { digest, bytes }: SnapshotRef): Promise<Uint8Array | undefined> {
+  async #requestPiece(
+    server: string,
+    { digest, bytes }: SnapshotRef,
+  ): Promise<Uint8Array | undefined> {
     const url = `${server}/.smalti/state/${digest}?bytes=${bytes}`;
-    const answer = await askBytes(url, bytes, { timeoutMs: 5000, signal: this.#signal }).catch(
+    const response = await askBytes(url, bytes, { timeoutMs: 5000, signal: this.#signal }).catch(
       () => undefined,
     );
-    if (answer === undefined) this.#late.failed(server);
-    else if (sha256(answer) === digest) return answer;
-    else this.#liars.add(server);
+    if (response === undefined) this.#backoff.failed(server);
+    else if (sha256(response) === digest) return response;
+    else this.#faulty.add(server);
     return undefined;
   }
 }

@@ -4,39 +4,39 @@ import { RecentActions } from "../../shared/async/index.ts";
 import { askFields, type Reach } from "../../shared/http/index.ts";
 
 /** Time after which a source whose key is still unknown is asked again, milliseconds. */
-const learnAgainMs = 10_000;
-/** Keys to remember, and sources to ask within that time. Strangers can name any number of sources. */
+const lookupRetryMs = 10_000;
+/** Limit on the cached keys, and on the lookups within that time. Untrusted hosts can name any number of sources. */
 const sourcesMax = 1024;
 
 /** Maps the URL of a source to the key of its host. */
 export class SourceKeys {
   readonly #network: Network;
-  readonly #reach: Reach | undefined;
+  readonly #ssrfGuard: Reach | undefined;
   /**
-   * Keys that sources outside the committee claim. A source that lies about its key gains no more than a stranger has.
-   * Bound: `sourcesMax` (1024); the oldest makes room.
+   * Keys that sources outside the committee claim. A source that lies about its key gains no more than an unknown host
+   * has. Bound: `sourcesMax` (1024); the oldest is evicted.
    */
   readonly #keys = new Map<string, PublicKey>();
-  readonly #asked = new RecentActions(learnAgainMs, sourcesMax);
+  readonly #recentLookups = new RecentActions(lookupRetryMs, sourcesMax);
 
-  /** `reach` says which sources may be in a private network: strangers chose the addresses of most. */
-  constructor(network: Network, reach: Reach | undefined) {
+  /** `ssrfGuard` decides which sources may be in a private network: untrusted hosts chose most of the addresses. */
+  constructor(network: Network, ssrfGuard: Reach | undefined) {
     this.#network = network;
-    this.#reach = reach;
+    this.#ssrfGuard = ssrfGuard;
   }
 
   /** Returns the key of a source. If it is not known, returns `undefined` and asks the source for it. */
   keyOf(source: string): PublicKey | undefined {
     const writer = this.#network.writers.find(({ http }) => http === source);
     const key = writer?.nodeKey ?? this.#keys.get(source);
-    if (key === undefined) this.#learn(source);
+    if (key === undefined) this.#lookUp(source);
     return key;
   }
 
-  #learn(source: string): void {
-    if (this.#asked.begin(source) !== "new") return;
-    const asked = { timeoutMs: 5000, reach: this.#reach };
-    void askFields(`${source}/.smalti/status.json`, asked).then(
+  #lookUp(source: string): void {
+    if (this.#recentLookups.begin(source) !== "new") return;
+    const options = { timeoutMs: 5000, reach: this.#ssrfGuard };
+    void askFields(`${source}/.smalti/status.json`, options).then(
       ({ nodeKey }) => {
         if (isPublicKey(nodeKey)) this.#keep(source, nodeKey);
       },

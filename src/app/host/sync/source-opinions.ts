@@ -1,20 +1,23 @@
 import type { Opinion } from "../../../core/opinion/index.ts";
 import type { OpinionRow } from "../gateway/index.ts";
 
-/** A source that gives no answer for this long is considered dead, milliseconds. */
+/** A source that does not respond for this long is considered dead, milliseconds. */
 const deadAfterMs = 30_000;
 
-const unasked = {
-  ...{ opinion: "ok", explained: "ok: not asked yet" },
-  ...{ code: "punctual", rounds: 0, sinceMs: 0 },
+const initialOpinion = {
+  opinion: "ok",
+  explained: "ok: not asked yet",
+  code: "punctual",
+  rounds: 0,
+  sinceMs: 0,
 };
 
-/** A reader's opinions on the hosts that it follows. */
+/** A reader's failure detector: its opinions on the hosts that it follows. */
 export class SourceOpinions {
   readonly #sources: readonly string[];
   readonly #isConvicted: (source: string) => boolean;
   /** Bound: one per configured source. */
-  readonly #said = new Map<string, Omit<OpinionRow, "by" | "about">>();
+  readonly #opinions = new Map<string, Omit<OpinionRow, "by" | "about">>();
 
   constructor(sources: readonly string[], isConvicted: (source: string) => boolean) {
     this.#sources = sources;
@@ -28,34 +31,38 @@ export class SourceOpinions {
           about,
           opinion: "corrupt",
           explained: "corrupt: convicted by evidence",
-          ...{ code: "convicted", rounds: 0, sinceMs: 0 },
+          code: "convicted",
+          rounds: 0,
+          sinceMs: 0,
         };
-      const said = this.#said.get(about);
-      return { about, ...(said ?? unasked) };
+      const recorded = this.#opinions.get(about);
+      return { about, ...(recorded ?? initialOpinion) };
     });
   }
 
-  /** Whether no source gave a valid answer to its last request. */
+  /** Whether no source gave a valid response to its last request. */
   get isForsaken(): boolean {
-    return this.#sources.every((source) => this.#said.get(source)?.opinion !== "ok");
+    return this.#sources.every((source) => this.#opinions.get(source)?.opinion !== "ok");
   }
 
-  /** Records an opinion on one of the sources. Other hosts are ignored: strangers can have any number of URLs. */
-  think(source: string, opinion: Opinion, why: string): void {
+  /** Records an opinion on one of the sources. Other hosts are ignored: untrusted hosts can have any number of URLs. */
+  think(source: string, opinion: Opinion, reason: string): void {
     if (!this.#sources.includes(source)) return;
-    const before = this.#said.get(source);
-    const sinceMs = before?.opinion === opinion ? before.sinceMs : Date.now();
+    const previous = this.#opinions.get(source);
+    const sinceMs = previous?.opinion === opinion ? previous.sinceMs : Date.now();
     const code = opinion === "ok" ? "punctual" : "silent";
-    const explained = `${opinion}: ${why}`;
-    this.#said.set(source, { opinion, explained, code, rounds: 0, sinceMs });
+    const explained = `${opinion}: ${reason}`;
+    this.#opinions.set(source, { opinion, explained, code, rounds: 0, sinceMs });
   }
 
-  /** Records a request without an answer. The source is suspected at first, and dead if this continues. */
+  /** Records a request without a response. The source is suspected at first, and dead if this continues. */
   silent(source: string, error: unknown): void {
-    const before = this.#said.get(source);
-    const isLong =
-      before !== undefined && before.opinion !== "ok" && Date.now() > before.sinceMs + deadAfterMs;
-    const why = `no answer (${error instanceof Error ? error.message : String(error)})`;
-    this.think(source, isLong || before?.opinion === "dead" ? "dead" : "suspected", why);
+    const previous = this.#opinions.get(source);
+    const hasTimedOut =
+      previous !== undefined &&
+      previous.opinion !== "ok" &&
+      Date.now() > previous.sinceMs + deadAfterMs;
+    const reason = `no response (${error instanceof Error ? error.message : String(error)})`;
+    this.think(source, hasTimedOut || previous?.opinion === "dead" ? "dead" : "suspected", reason);
   }
 }

@@ -1,33 +1,33 @@
 import { fail, type Result } from "../../../core/base/index.ts";
 
-type Place = Result<{ readonly index: number; readonly count: number }>;
+type PositionResult = Result<{ readonly index: number; readonly count: number }>;
 
-/** Tells submitters where in the total order their messages are. */
+/** Tells submitters the position of their messages in the total order. */
 export class Tickets {
   /**
-   * Bound: one per submission that is not executed: `pendingPayloadBytesMax`, at 512 bytes or more each; execution
-   * removes it.
+   * Bound: one per submission that is not executed yet. These total at most `pendingPayloadBytesMax`, and each counts
+   * as at least 512 bytes. Execution removes the entry.
    */
-  readonly #waiting = new Map<number, (place: Place) => void>();
+  readonly #waiting = new Map<number, (position: PositionResult) => void>();
   #next = 1;
 
-  /** Returns a ticket to submit with the messages, and a promise of their place. */
-  take(): { readonly ticket: number; readonly place: Promise<Place> } {
+  /** Returns a ticket to submit with the messages, and a promise of their position. */
+  take(): { readonly ticket: number; readonly place: Promise<PositionResult> } {
     const ticket = this.#next++;
-    const place = new Promise<Place>((resolve) => this.#waiting.set(ticket, resolve));
-    return { ticket, place };
+    const position = new Promise<PositionResult>((resolve) => this.#waiting.set(ticket, resolve));
+    return { ticket, place: position };
   }
 
   /** Resolves the promise of a ticket. */
-  settle(ticket: number, place: Place): void {
-    this.#waiting.get(ticket)?.(place);
+  settle(ticket: number, position: PositionResult): void {
+    this.#waiting.get(ticket)?.(position);
     this.#waiting.delete(ticket);
   }
 
-  /** Resolves all open promises with the fault STOPPED, except those of the tickets in `but`. */
-  stop(but: ReadonlySet<number> = new Set()): void {
+  /** Resolves all pending promises with the fault STOPPED, other than those of the tickets in `except`. */
+  stop(except: ReadonlySet<number> = new Set()): void {
     for (const ticket of [...this.#waiting.keys()])
-      if (!but.has(ticket))
+      if (!except.has(ticket))
         this.settle(
           ticket,
           fail("STOPPED", "the host is stopping; the message may or may not be ordered"),

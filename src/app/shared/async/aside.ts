@@ -2,15 +2,15 @@ import { setImmediate } from "node:timers/promises";
 import { Limiter } from "./limiter.ts";
 
 /**
- * Runs pieces of work of some ten milliseconds that cannot be divided, such as building a long page. Before each, the
- * event loop does other work, however many strangers ask for such pieces at once.
+ * Runs indivisible tasks of about ten milliseconds, such as building a long page, one at a time. It yields to the event
+ * loop before each task, so no number of untrusted requests can starve other work.
  */
 export class Aside {
-  readonly #one = new Limiter(1);
+  readonly #limiter = new Limiter(1);
 
-  /** Throws {@link BusyError} if too many pieces wait. */
+  /** Throws {@link BusyError} if too many tasks are queued. */
   run<T>(work: () => T | Promise<T>): Promise<T> {
-    return this.#one.run(async () => {
+    return this.#limiter.run(async () => {
       await setImmediate();
       return work();
     });

@@ -1,25 +1,25 @@
 import { BusyError } from "./limiter.ts";
 
-/** Longest queue of one client. Further tasks fail with {@link BusyError}. */
-const waitingDefault = 1024;
+/** Default length limit of each client's queue. Further tasks fail with {@link BusyError}. */
+const defaultWaitingMax = 1024;
 
 /**
- * Runs a limited number of tasks at a time, and gives free slots to the waiting clients in round-robin order. A client
- * that is alone can use all slots. The caller bounds the clients that wait.
+ * Runs a limited number of tasks at a time, and gives free slots to the waiting clients in round-robin order. A single
+ * client can use all slots. The caller bounds the number of waiting clients.
  */
 export class FairLimiter {
   readonly #slots: number;
   readonly #waitingMax: number;
   /**
    * Client → its waiting tasks, oldest first. The first client is next, and no queue is empty. Bound: `waitingMax`
-   * (1024) tasks per client and kind of work; further ones get 503. Pieces of bulk responses: one per response, which
-   * `httpFlowsMax` bounds.
+   * (1024) tasks per client; further requests get 503. The limiter for bulk responses queues one task per response, and
+   * `httpFlowsMax` bounds those.
    */
   readonly #queues = new Map<string, (() => void)[]>();
   #running = 0;
 
   /** `waitingMax` bounds the queue of each client. It may be infinite if the caller bounds the waiting tasks itself. */
-  constructor(slots: number, waitingMax: number = waitingDefault) {
+  constructor(slots: number, waitingMax: number = defaultWaitingMax) {
     this.#slots = slots;
     this.#waitingMax = waitingMax;
   }

@@ -1,50 +1,50 @@
-/** Total size of the change lists whose updates are fetched at the same time for one publisher, bytes. */
+/** Limit on the total size of the change lists whose content is fetched concurrently for one publisher, bytes. */
 export const broughtBytesMax = 64 * 1024 * 1024;
 
-interface Line {
+interface Queue {
   size: number;
   readonly waiting: { readonly size: number; readonly go: () => void }[];
 }
 
 /**
- * Runs work on behalf of several causes, each with a queue of its own. Tasks of one cause run at the same time up to a
- * total size; a larger task runs alone. So a task that hangs delays no other cause.
+ * Runs tasks in a separate queue for each key, such as a publisher, so a task that hangs delays no other key. Tasks of
+ * one key run concurrently up to a total size; a larger task runs alone.
  */
-export class FairQueue<Cause> {
+export class FairQueue<Key> {
   readonly #sizeMax: number;
-  /** Causes with running tasks. Bound: publishers whose content is being fetched; removed when nothing waits. */
-  readonly #lines = new Map<Cause, Line>();
+  /** Keys with running tasks. Bound: the publishers whose content is being fetched; an empty queue is removed. */
+  readonly #queues = new Map<Key, Queue>();
 
   constructor(sizeMax: number) {
     this.#sizeMax = sizeMax;
   }
 
-  async run<T>(cause: Cause, size: number, work: () => Promise<T>): Promise<T> {
-    const line = this.#lines.get(cause) ?? { size: 0, waiting: [] };
-    this.#lines.set(cause, line);
-    if (line.waiting.length > 0 || !this.#fits(line, size))
-      await new Promise<void>((go) => {
-        line.waiting.push({ size, go });
+  async run<T>(key: Key, size: number, work: () => Promise<T>): Promise<T> {
+    const queue = this.#queues.get(key) ?? { size: 0, waiting: [] };
+    this.#queues.set(key, queue);
+    if (queue.waiting.length > 0 || !this.#fits(queue, size))
+      await new Promise<void>((resume) => {
+        queue.waiting.push({ size, go: resume });
       });
-    else line.size += size;
+    else queue.size += size;
     try {
       return await work();
     } finally {
-      line.size -= size;
-      this.#startWaiting(line);
-      if (line.size === 0 && line.waiting.length === 0) this.#lines.delete(cause);
+      queue.size -= size;
+      this.#startWaiting(queue);
+      if (queue.size === 0 && queue.waiting.length === 0) this.#queues.delete(key);
     }
   }
 
-  #fits(line: Line, size: number): boolean {
-    return line.size === 0 || line.size + size <= this.#sizeMax;
+  #fits(queue: Queue, size: number): boolean {
+    return queue.size === 0 || queue.size + size <= this.#sizeMax;
   }
 
-  #startWaiting(line: Line): void {
-    for (let next = line.waiting[0]; next !== undefined; next = line.waiting[0]) {
-      if (!this.#fits(line, next.size)) return;
-      line.waiting.shift();
-      line.size += next.size;
+  #startWaiting(queue: Queue): void {
+    for (let next = queue.waiting[0]; next !== undefined; next = queue.waiting[0]) {
+      if (!this.#fits(queue, next.size)) return;
+      queue.waiting.shift();
+      queue.size += next.size;
       next.go();
     }
   }

@@ -18,13 +18,13 @@ export class FairScheduler {
   readonly #waitingMax: number;
   readonly #now: () => number;
   /**
-   * Client → its waiting tasks, oldest first. No queue is empty. Bound: one new request per connection and
-   * `httpQueuedPerClientMax` per client; further ones get 503. One task for each request in progress.
+   * Client → its waiting tasks, oldest first. No queue is empty. Bound: one task for each request in progress, plus one
+   * new request per connection, up to `httpQueuedPerClientMax` per client; further requests get 503.
    */
   readonly #queues = new Map<string, (() => void)[]>();
   /**
-   * Client → the time that its queued tasks took recently, milliseconds. Bound: clients that had to wait in the last
-   * seconds: an entry halves each second and is dropped below 0.1 ms.
+   * Client → the time that its queued tasks took recently, milliseconds. Bound: the clients that had to wait in the
+   * last few seconds; an entry halves every second and is dropped below 0.1 ms.
    */
   readonly #usage = new Map<string, number>();
   #decayedAtMs: number;
@@ -42,7 +42,7 @@ export class FairScheduler {
     this.#decayedAtMs = now();
   }
 
-  /** Whether the caller may run a task now. If not, it must wait for {@link admit} or {@link turn}. */
+  /** Whether the caller may run a task now. If not, it must wait for {@link admit} or {@link acquire}. */
   tryEnter(): boolean {
     if (this.#queues.size > 0 || this.#isInputPending) return false;
     const nowMs = this.#now();
@@ -109,15 +109,15 @@ export class FairScheduler {
 
   /** Among clients with equal usage, returns the one that began to wait first. */
   #leastServed(): string | undefined {
-    let least: string | undefined;
+    let chosen: string | undefined;
     let leastMs = Number.POSITIVE_INFINITY;
     for (const client of this.#queues.keys()) {
       const usedMs = this.#usage.get(client) ?? 0;
       if (usedMs >= leastMs) continue;
-      least = client;
+      chosen = client;
       leastMs = usedMs;
     }
-    return least;
+    return chosen;
   }
 
   async #runNext(client: string): Promise<void> {

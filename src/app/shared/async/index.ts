@@ -1,3 +1,12 @@
+/**
+ * Scheduling and concurrency limits for hosts and clients.
+ *
+ * - Concurrency: `Limiter` (read it first), `FairLimiter`, `LeastServedLimiter`, `FairQueue`, `forEachConcurrent`.
+ * - Sharing the event loop: `runInSlices`, `YieldingQueue`, and `FairScheduler` among HTTP clients.
+ * - Budgets for each client or publisher: `Quota`, `RecentActions`.
+ * - `Notifier` wakes long polls. `Supervisor` starts services in order, and stops them in reverse.
+ */
+
 export { Aside } from "./aside.ts";
 export { FairLimiter } from "./fair-limiter.ts";
 export { broughtBytesMax, FairQueue } from "./fair-queue.ts";

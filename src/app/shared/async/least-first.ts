@@ -1,41 +1,41 @@
-interface Waiting {
+interface QueuedTask {
   readonly had: number;
   readonly go: () => void;
 }
 
 /**
- * Runs a limited number of tasks at a time. Whoever has received least is next, so a newcomer catches up with hundreds of
- * others instead of waiting behind each of them. The caller bounds the waiting tasks.
+ * Runs a limited number of tasks at a time. The client that has received the least goes next, so a new client catches
+ * up with hundreds of others instead of waiting behind each of them. The caller bounds the waiting tasks.
  */
 export class LeastFirst {
-  readonly #most: number;
-  /** Bound: the streams of messages, which `httpWaitersMax` bounds. */
-  readonly #waiting: Waiting[] = [];
+  readonly #slots: number;
+  /** Bound: one task per message stream, and `httpWaitersMax` bounds the streams. */
+  readonly #waiting: QueuedTask[] = [];
   #running = 0;
 
-  constructor(most: number) {
-    this.#most = most;
+  constructor(slots: number) {
+    this.#slots = slots;
   }
 
-  /** `had`: how much the one who asks has received so far, in any unit. */
-  async run<T>(had: number, work: () => Promise<T>): Promise<T> {
-    if (this.#running < this.#most) this.#running++;
+  /** `received` is how much the task's client has received so far, in any unit. */
+  async run<T>(received: number, work: () => Promise<T>): Promise<T> {
+    if (this.#running < this.#slots) this.#running++;
     else
-      await new Promise<void>((go) => {
-        this.#waiting.push({ had, go });
+      await new Promise<void>((resume) => {
+        this.#waiting.push({ had: received, go: resume });
       });
     try {
       return await work();
     } finally {
-      this.#next();
+      this.#release();
     }
   }
 
   /** Hands the slot of a finished task to the next one. */
-  #next(): void {
+  #release(): void {
     let least = 0;
-    for (const [i, { had }] of this.#waiting.entries())
-      if (had < (this.#waiting[least]?.had ?? 0)) least = i;
+    for (const [i, { had: received }] of this.#waiting.entries())
+      if (received < (this.#waiting[least]?.had ?? 0)) least = i;
     const [next] = this.#waiting.splice(least, 1);
     if (next === undefined) this.#running--;
     else next.go();

@@ -1,33 +1,33 @@
-/** Longest queue of waiting requests. Further ones fail with {@link BusyError}. */
-const waitingDefault = 1024;
+/** Default length limit of the queue. Further tasks fail with {@link BusyError}. */
+const defaultWaitingMax = 1024;
 
-/** Too many requests wait for the same work. The HTTP service answers 503. */
+/** Too many requests are queued for the same kind of work. The HTTP service responds with 503. */
 export class BusyError extends Error {
   override readonly name = "BusyError";
   readonly statusCode = 503;
   constructor() {
-    super("too many requests for this are waiting; try again later");
+    super("the host is busy: too many requests of this kind are queued; try again later");
   }
 }
 
 /** Runs a limited number of tasks at a time. Further ones wait in a FIFO queue. */
 export class Limiter {
-  readonly #most: number;
+  readonly #slots: number;
   readonly #waitingMax: number;
-  /** Bound: `waitingMax` (1024) per place; further tasks get 503. */
+  /** Bound: `waitingMax` (1024) tasks; further requests get 503. */
   readonly #waiting: (() => void)[] = [];
   #running = 0;
 
   /** `waitingMax` bounds the queue. It may be infinite if the caller bounds the waiting tasks itself. */
-  constructor(most: number, waitingMax: number = waitingDefault) {
-    this.#most = most;
+  constructor(slots: number, waitingMax: number = defaultWaitingMax) {
+    this.#slots = slots;
     this.#waitingMax = waitingMax;
   }
 
-  /** Runs `work` when its turn comes. Throws {@link BusyError} if the queue is full. */
+  /** Runs `work` once a slot is free. Throws {@link BusyError} if the queue is full. */
   async run<T>(work: () => Promise<T>): Promise<T> {
-    if (this.#running < this.#most) this.#running++;
-    else await this.#turn();
+    if (this.#running < this.#slots) this.#running++;
+    else await this.#waitForSlot();
     try {
       return await work();
     } finally {
@@ -38,10 +38,10 @@ export class Limiter {
     }
   }
 
-  #turn(): Promise<void> {
+  #waitForSlot(): Promise<void> {
     if (this.#waiting.length >= this.#waitingMax) throw new BusyError();
-    return new Promise((go) => {
-      this.#waiting.push(go);
+    return new Promise((resume) => {
+      this.#waiting.push(resume);
     });
   }
 }

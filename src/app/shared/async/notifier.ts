@@ -1,17 +1,19 @@
-/** How long a request waits for news at most, in milliseconds. `signal` ends the wait early. */
+/** The longest time to wait for a notification, in milliseconds. `signal` ends the wait early. */
 export interface Wait {
   readonly ms: number;
   readonly signal?: AbortSignal;
 }
 
 /**
- * Longest wait after the signal is closed, milliseconds. It keeps loops that still run from blocking the event loop.
+ * Longest wait once the notifier is closed, milliseconds. It keeps loops that still run from blocking the event loop.
  */
-const lastWaitMs = 20;
+const closedWaitMs = 20;
 
-/** Wakes all tasks that wait for news. */
+/** A condition variable: `notify` wakes all tasks that wait for a change of state. */
 export class Signal {
-  /** Bound: one per waiting request (`httpWaitersMax` of each kind) and per own task that retries; news wakes all. */
+  /**
+   * Bound: one per long-polling request (`httpWaitersMax` of each kind) and one per retrying task; `notify` empties it.
+   */
   #waiters = new Set<() => void>();
   #isClosed = false;
 
@@ -21,7 +23,7 @@ export class Signal {
     for (const wake of waiters) wake();
   }
 
-  /** Ends the news: wakes all waiting tasks, and keeps later waits short. */
+  /** Wakes all waiting tasks, and keeps later waits short. */
   close(): void {
     this.#isClosed = true;
     this.notify();
@@ -31,19 +33,19 @@ export class Signal {
     return this.#isClosed;
   }
 
-  /** Waits until `isTrue()` holds, and returns true then. Returns false if the wait ends before. */
-  async until(isTrue: () => boolean, { ms, signal }: Wait): Promise<boolean> {
+  /** Waits until `condition()` holds, and then returns true. Returns false if the wait ends first. */
+  async until(condition: () => boolean, { ms, signal }: Wait): Promise<boolean> {
     const deadline = performance.now() + ms;
-    while (!isTrue()) {
-      const left = deadline - performance.now();
-      if (left <= 0 || signal?.aborted === true) return false;
-      await this.next(left, signal);
-      if (this.#isClosed) return isTrue();
+    while (!condition()) {
+      const remainingMs = deadline - performance.now();
+      if (remainingMs <= 0 || signal?.aborted === true) return false;
+      await this.next(remainingMs, signal);
+      if (this.#isClosed) return condition();
     }
     return true;
   }
 
-  /** Resolves at the next news, after `waitMs`, or when `signal` aborts. */
+  /** Resolves at the next notification, after `waitMs`, or when `signal` aborts. */
   next(waitMs: number, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
@@ -52,7 +54,7 @@ export class Signal {
         signal?.removeEventListener("abort", wake);
         resolve();
       };
-      const timer = setTimeout(wake, this.#isClosed ? Math.min(waitMs, lastWaitMs) : waitMs);
+      const timer = setTimeout(wake, this.#isClosed ? Math.min(waitMs, closedWaitMs) : waitMs);
       this.#waiters.add(wake);
       signal?.addEventListener("abort", wake);
     });

@@ -1,42 +1,41 @@
-/** Remembers for a while what was done, so that nobody makes a host do it again and again. Each cause has its own room. */
+/** Remembers recent actions, so that no client can make a host repeat one at will. Each actor has its own quota. */
 export class RecentActions {
-  readonly #forMs: number;
-  readonly #most: number;
+  readonly #ttlMs: number;
+  readonly #actionsMax: number;
   /**
-   * Cause → action → when it was done. Bound: set by the owner: for 10 s, 64 changes of each administrator
-   * (`epoch-desk`) and 64 signatures of each publisher (`approval-desk`); further ones get 503; `sourcesMax` (1024)
-   * questions for 10 s (`source-keys`).
+   * Actor → action → when it was performed. Bound: set by the owner, for 10 s each: 64 membership changes per
+   * administrator and 64 approvals per publisher (further requests get 503), and 1024 key lookups in `SourceKeys`.
    */
-  readonly #done = new Map<string, Map<string, number>>();
+  readonly #byActor = new Map<string, Map<string, number>>();
 
-  /** `most`: actions remembered for each cause. The caller bounds the causes. */
-  constructor(forMs: number, most: number) {
-    this.#forMs = forMs;
-    this.#most = most;
+  /** `actionsMax` is the number of actions remembered for each actor. The caller bounds the number of actors. */
+  constructor(ttlMs: number, actionsMax: number) {
+    this.#ttlMs = ttlMs;
+    this.#actionsMax = actionsMax;
   }
 
   /**
-   * Returns `new` if the caller is to act now, `done` if it did so recently, `full` if one more for this cause cannot be
-   * remembered.
+   * Returns `new` if the caller should act now, `done` if it performed this action recently, and `full` if the actor's
+   * quota is used up.
    */
-  begin(what: string, cause = ""): "new" | "done" | "full" {
+  begin(action: string, actor = ""): "new" | "done" | "full" {
     const nowMs = performance.now();
-    this.#forget(nowMs - this.#forMs);
-    const done = this.#done.get(cause) ?? new Map<string, number>();
-    if (done.has(what)) return "done";
-    if (done.size >= this.#most) return "full";
-    this.#done.set(cause, done.set(what, nowMs));
+    this.#expire(nowMs - this.#ttlMs);
+    const actions = this.#byActor.get(actor) ?? new Map<string, number>();
+    if (actions.has(action)) return "done";
+    if (actions.size >= this.#actionsMax) return "full";
+    this.#byActor.set(actor, actions.set(action, nowMs));
     return "new";
   }
 
-  #forget(beforeMs: number): void {
-    for (const [cause, done] of this.#done) {
-      // The map is in the order of the times.
-      for (const [one, atMs] of done) {
+  #expire(beforeMs: number): void {
+    for (const [actor, actions] of this.#byActor) {
+      // The map is ordered by time.
+      for (const [action, atMs] of actions) {
         if (atMs >= beforeMs) break;
-        done.delete(one);
+        actions.delete(action);
       }
-      if (done.size === 0) this.#done.delete(cause);
+      if (actions.size === 0) this.#byActor.delete(actor);
     }
   }
 }

@@ -2,16 +2,16 @@ import { setImmediate } from "node:timers/promises";
 import type { Steps } from "../../../core/base/index.ts";
 
 /** Work in one time slice, in the units of {@link Steps}: about five milliseconds. */
-const workAtOnce = 512;
+const workPerSlice = 512;
 
 /** Runs long work in time slices, so that the event loop does other work in between. */
 export async function runInSlices<T>(steps: Steps<T>): Promise<T> {
-  for (let work = workAtOnce; ; ) {
+  for (let budget = workPerSlice; ; ) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    work -= step.value;
-    if (work > 0) continue;
+    budget -= step.value;
+    if (budget > 0) continue;
     await setImmediate();
-    work = workAtOnce;
+    budget = workPerSlice;
   }
 }

@@ -1,27 +1,27 @@
-/** A budget that causes share: one limit for each of them (`own`), and one for all together. */
-export class SharedRoom<Cause> {
+/** A budget that several owners share, with one limit for each owner (`own`) and one for their total (`all`). */
+export class SharedRoom<Owner> {
   readonly #max: { readonly own: number; readonly all: number };
-  /** Bound: publishers whose lists are being received; removed when that ends. */
-  readonly #taken = new Map<Cause, number>();
-  #all = 0;
+  /** Bound: the publishers whose change lists are being received; an entry is removed when its upload ends. */
+  readonly #reserved = new Map<Owner, number>();
+  #total = 0;
 
   constructor(max: { readonly own: number; readonly all: number }) {
     this.#max = max;
   }
 
-  /** Takes a part of the budget; the caller gives it back later. Returns false if that would exceed a limit. */
-  take(cause: Cause, amount: number): boolean {
-    const own = (this.#taken.get(cause) ?? 0) + amount;
-    if (own > this.#max.own || this.#all + amount > this.#max.all) return false;
-    this.#taken.set(cause, own);
-    this.#all += amount;
+  /** Reserves a part of the budget, which the caller must release later. Returns false if that would exceed a limit. */
+  take(owner: Owner, amount: number): boolean {
+    const reserved = (this.#reserved.get(owner) ?? 0) + amount;
+    if (reserved > this.#max.own || this.#total + amount > this.#max.all) return false;
+    this.#reserved.set(owner, reserved);
+    this.#total += amount;
     return true;
   }
 
-  give(cause: Cause, amount: number): void {
-    const left = (this.#taken.get(cause) ?? 0) - amount;
-    if (left > 0) this.#taken.set(cause, left);
-    else this.#taken.delete(cause);
-    this.#all -= amount;
+  give(owner: Owner, amount: number): void {
+    const remaining = (this.#reserved.get(owner) ?? 0) - amount;
+    if (remaining > 0) this.#reserved.set(owner, remaining);
+    else this.#reserved.delete(owner);
+    this.#total -= amount;
   }
 }

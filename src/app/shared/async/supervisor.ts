@@ -1,28 +1,28 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** A part of the host that works by itself. Its constructor takes what it needs. */
+/** A component of the host with its own life cycle. Its constructor takes its dependencies. */
 export interface Service {
   /** Resolves once the service is ready, and rejects if it cannot start. It must end once `signal` aborts. */
   start?(signal: AbortSignal): void | Promise<void>;
-  /** Resolves once nothing of the service runs any more. It is also called after a start that failed. */
+  /** Resolves once all work of the service has ended. It is also called after a failed start. */
   stop?(): unknown;
 }
 
 /** Services that start and stop together: those of a host, or of one of its epochs. */
 export class Supervisor {
-  /** Bound: a dozen: the parts of a host, or of one epoch. */
+  /** Bound: the services of a host or of one epoch, about a dozen. */
   readonly #services: Service[] = [];
   /** Bound: as many as `#services`. */
   readonly #started: Service[] = [];
-  readonly #end = new AbortController();
+  readonly #abort = new AbortController();
 
   constructor() {
-    // Every service may wait for it more than once.
-    setMaxListeners(0, this.#end.signal);
+    // Each service may add several abort listeners.
+    setMaxListeners(0, this.#abort.signal);
   }
 
-  /** Adds services. What one needs is added before it, so they start in this order. */
+  /** Adds services, which start in this order. Add a service after those that it depends on. */
   add(...services: readonly Service[]): void {
     this.#services.push(...services);
   }
@@ -32,7 +32,7 @@ export class Supervisor {
     try {
       for (const service of this.#services) {
         this.#started.push(service);
-        await service.start?.(this.#end.signal);
+        await service.start?.(this.#abort.signal);
       }
     } catch (error) {
       await this.stop();
@@ -40,20 +40,24 @@ export class Supervisor {
     }
   }
 
-  /** Stops all services in reverse order. All are told to end first, because they may wait for one another. */
+  /** Stops all services in reverse order. It aborts all of them first, because they may be waiting for one another. */
   async stop(): Promise<void> {
-    this.#end.abort();
+    this.#abort.abort();
     for (const service of this.#started.splice(0).reverse()) await service.stop?.();
   }
 }
 
 /**
- * Does work after each interval until `signal` aborts, and never twice at a time. Resolves once the last work has ended:
- * a service that must not leave any behind awaits that in `stop`.
+ * Runs `work` after each interval until `signal` aborts, never two runs at a time. Resolves once the last run has
+ * ended; a service that must leave no work running awaits that in `stop`.
  */
-export async function every(ms: number, signal: AbortSignal, work: () => unknown): Promise<void> {
+export async function every(
+  intervalMs: number,
+  signal: AbortSignal,
+  work: () => unknown,
+): Promise<void> {
   for (;;) {
-    await sleep(ms, undefined, { signal, ref: false }).catch(() => undefined);
+    await sleep(intervalMs, undefined, { signal, ref: false }).catch(() => undefined);
     if (signal.aborted) return;
     await work();
   }

@@ -1,25 +1,25 @@
 import { setMaxListeners } from "node:events";
 import { CodedError } from "../../../core/base/index.ts";
 
-/** Decides whom a question goes to, and whether enough hosts have answered. */
+/** Decides which hosts a {@link fanOut} contacts, and when enough of them have responded. */
 export interface Choice<Host> {
   readonly isDone: boolean;
-  /** Hosts to ask now, each only once. */
+  /** Returns the hosts to contact now. It returns each host only once. */
   next(): readonly Host[];
   onAnswer(host: Host): void;
-  /** The host is silent, or its answer is of no use. */
+  /** The host has not responded in time, or its response is unusable. */
   onSilence(host: Host): void;
 }
 
-/** Asks `atOnce` hosts at first, and the next one in the place of each that is silent, until `enough` have answered. */
+/** Contacts `atOnce` hosts at first, and the next host for each one that fails, until `enough` have responded. */
 export class InOrder<Host> implements Choice<Host> {
   readonly #hosts: readonly Host[];
   readonly #enough: number;
-  /** Bound: one question: one per host that is asked. */
-  readonly #silent = new Set<Host>();
-  #asked = 0;
-  #due: number;
-  #answered = 0;
+  /** Bound: one entry per contacted host, for the duration of one fan-out. */
+  readonly #failed = new Set<Host>();
+  #contacted = 0;
+  #toContact: number;
+  #responded = 0;
 
   constructor(
     hosts: readonly Host[],
@@ -27,208 +27,207 @@ export class InOrder<Host> implements Choice<Host> {
   ) {
     this.#hosts = [...new Set(hosts)];
     this.#enough = enough;
-    this.#due = atOnce;
+    this.#toContact = atOnce;
   }
 
   get isDone(): boolean {
-    return this.#answered >= this.#enough;
+    return this.#responded >= this.#enough;
   }
 
   next(): readonly Host[] {
-    const now = this.#hosts.slice(this.#asked, this.#asked + this.#due);
-    this.#asked += now.length;
-    this.#due = 0;
-    return now;
+    const batch = this.#hosts.slice(this.#contacted, this.#contacted + this.#toContact);
+    this.#contacted += batch.length;
+    this.#toContact = 0;
+    return batch;
   }
 
   onAnswer(): void {
-    this.#answered++;
+    this.#responded++;
   }
 
   onSilence(host: Host): void {
-    if (!this.#silent.has(host)) this.#due++;
-    this.#silent.add(host);
+    if (!this.#failed.has(host)) this.#toContact++;
+    this.#failed.add(host);
   }
 }
 
-/** A question to several hosts that nobody trusts. */
+/** A request to several untrusted hosts. */
 export interface Asking<Host, T> {
   readonly choice: Choice<Host>;
   /**
-   * Asks a host. Rejects if the answer is of no use. Calls `inTrouble` if it keeps trying and another host should be asked
-   * as well. `signal` aborts once the answer is not needed any more.
+   * Sends the request to one host. Rejects if the response is unusable. Calls `onTrouble` if it keeps retrying and
+   * another host should be contacted as well. `signal` aborts once the response is no longer needed.
    */
   ask(
     host: Host,
-    how: { readonly signal: AbortSignal; readonly inTrouble: (why: unknown) => void },
+    context: { readonly signal: AbortSignal; readonly inTrouble: (error: unknown) => void },
   ): Promise<T>;
-  /** Time after which others are asked in the place of silent hosts, milliseconds. They may still answer. */
+  /** Time after which hedged requests go to other hosts, milliseconds. The slow hosts may still respond. */
   readonly hedgeMs?: number | undefined;
-  /** Time after which the question ends if too few have answered, milliseconds. */
+  /** Time after which the fan-out ends if too few hosts have responded, milliseconds. */
   readonly timeoutMs?: number;
-  /** How long it still waits for others after an answer, once there are enough, milliseconds. */
-  readonly graceMs?: (answers: ReadonlyMap<Host, T>) => number;
-  /** How long the question still goes to the others after its end, because they should get it too, milliseconds. */
+  /** How long to wait for further responses once there are enough, milliseconds. */
+  readonly graceMs?: (responses: ReadonlyMap<Host, T>) => number;
+  /** How long pending requests continue after the result is known, so that all hosts receive them, milliseconds. */
   readonly lingerMs?: number;
-  /** Whether an error ends the whole question. It then rejects with that error. */
+  /** Whether an error ends the whole fan-out, which then rejects with that error. */
   readonly isFinal?: (error: unknown) => boolean;
-  /** Called for a host that keeps the others waiting. */
+  /** Called for each host that has not responded within `hedgeMs`. */
   readonly onLate?: (host: Host) => void;
-  /** Runs something after `ms` milliseconds. Returns the function that cancels it. */
+  /** Schedules `run` after `ms` milliseconds. Returns the function that cancels it. */
   readonly later?: (ms: number, run: () => void) => () => void;
-  /** Cancels the whole question, which then rejects with STOPPED. */
+  /** Cancels the whole fan-out, which then rejects with STOPPED. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What became of a question. */
+/** The outcome of a {@link fanOut}. */
 export interface Asked<Host, T> {
   readonly isEnough: boolean;
   readonly answers: ReadonlyMap<Host, T>;
-  /** Why the answers of others are of no use. */
+  /** The error of each host that failed. */
   readonly errors: ReadonlyMap<Host, unknown>;
-  /** Hosts that had not answered at the end. */
+  /** Hosts that had not responded by the end. */
   readonly silent: readonly Host[];
 }
 
-/** The usual reason of an abort, made once: a stack trace costs as much as all the rest of a short question. */
+/** The usual abort reason, created once: its stack trace costs as much as all the rest of a short fan-out. */
 const notNeeded = new DOMException("This operation was aborted", "AbortError");
 
-function afterMs(ms: number, run: () => void): () => void {
+function scheduleTimeout(ms: number, run: () => void): () => void {
   const timer = setTimeout(run, ms);
   return () => clearTimeout(timer);
 }
 
-/** Asks several hosts until there are enough answers, or nobody is left to ask. */
-export function askMany<Host, T>(asking: Asking<Host, T>): Promise<Asked<Host, T>> {
-  return new Question(asking).run();
+/** Sends a request to several hosts, with hedging, until enough have responded or no host is left. */
+export function askMany<Host, T>(options: Asking<Host, T>): Promise<Asked<Host, T>> {
+  return new FanOut(options).run();
 }
 
-class Question<Host, T> {
-  readonly #asking: Asking<Host, T>;
-  readonly #later: NonNullable<Asking<Host, T>["later"]>;
+class FanOut<Host, T> {
+  readonly #options: Asking<Host, T>;
+  readonly #schedule: NonNullable<Asking<Host, T>["later"]>;
   readonly #stop = new AbortController();
-  /** Bound: one question: one per host that is asked. */
-  readonly #answers = new Map<Host, T>();
-  /** Bound: one question: one per host that is asked. */
+  /** Bound: one entry per contacted host. */
+  readonly #responses = new Map<Host, T>();
+  /** Bound: one entry per contacted host. */
   readonly #errors = new Map<Host, unknown>();
-  /** Bound: one question: one per host that is asked. */
-  readonly #waiting = new Set<Host>();
-  /** Functions that cancel the pending timers. */
-  /** Bound: one per request in flight. */
+  /** Bound: one entry per contacted host. */
+  readonly #pending = new Set<Host>();
+  /** Functions that cancel the pending timers. Bound: one per request in flight. */
   readonly #timers: (() => void)[] = [];
   #isOver = false;
-  #resolve: (asked: Asked<Host, T>) => void = () => undefined;
+  #resolve: (result: Asked<Host, T>) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
 
-  constructor(asking: Asking<Host, T>) {
-    this.#asking = asking;
-    this.#later = asking.later ?? afterMs;
+  constructor(options: Asking<Host, T>) {
+    this.#options = options;
+    this.#schedule = options.later ?? scheduleTimeout;
     // Each request and each pause adds a listener.
     setMaxListeners(0, this.#stop.signal);
   }
 
   run(): Promise<Asked<Host, T>> {
-    const { timeoutMs, signal: from } = this.#asking;
+    const { timeoutMs, signal: callerSignal } = this.#options;
     const { signal } = this.#stop;
     return new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
-      const callOff = (): void => this.#fail(new CodedError("STOPPED", "the call was cancelled"));
-      if (from?.aborted === true) return callOff();
-      from?.addEventListener("abort", callOff, { signal });
-      this.#more();
-      if (timeoutMs !== undefined) this.#in(timeoutMs, () => this.#giveUp());
+      const cancel = (): void => this.#fail(new CodedError("STOPPED", "the call was cancelled"));
+      if (callerSignal?.aborted === true) return cancel();
+      callerSignal?.addEventListener("abort", cancel, { signal });
+      this.#contactNext();
+      if (timeoutMs !== undefined) this.#startTimer(timeoutMs, () => this.#onTimeout());
       this.#hedge();
     });
   }
 
-  #in(ms: number, run: () => void): void {
-    if (!this.#isOver) this.#timers.push(this.#later(ms, run));
+  #startTimer(ms: number, run: () => void): void {
+    if (!this.#isOver) this.#timers.push(this.#schedule(ms, run));
   }
 
-  #more(): void {
+  #contactNext(): void {
     if (this.#isOver) return;
-    const { choice } = this.#asking;
-    if (!choice.isDone) for (const host of choice.next()) this.#ask(host);
-    if (this.#waiting.size === 0) this.#end();
+    const { choice: selector } = this.#options;
+    if (!selector.isDone) for (const host of selector.next()) this.#send(host);
+    if (this.#pending.size === 0) this.#end();
   }
 
-  /** Replaces hosts that have been silent for a moment, as long as there are others. */
+  /** Contacts another host for each one that has not responded within `hedgeMs`, as long as hosts are left. */
   #hedge(): void {
-    const { choice, hedgeMs, onLate } = this.#asking;
-    if (hedgeMs === undefined || choice.isDone) return;
-    this.#in(hedgeMs, () => {
-      for (const host of this.#waiting) {
-        choice.onSilence(host);
+    const { choice: selector, hedgeMs, onLate } = this.#options;
+    if (hedgeMs === undefined || selector.isDone) return;
+    this.#startTimer(hedgeMs, () => {
+      for (const host of this.#pending) {
+        selector.onSilence(host);
         onLate?.(host);
       }
-      this.#more();
+      this.#contactNext();
       this.#hedge();
     });
   }
 
-  #ask(host: Host): void {
-    const { choice, ask, isFinal } = this.#asking;
-    this.#waiting.add(host);
-    const inTrouble = (why: unknown): void => {
-      this.#errors.set(host, why);
-      choice.onSilence(host);
-      this.#more();
+  #send(host: Host): void {
+    const { choice: selector, ask: request, isFinal } = this.#options;
+    this.#pending.add(host);
+    const onTrouble = (error: unknown): void => {
+      this.#errors.set(host, error);
+      selector.onSilence(host);
+      this.#contactNext();
     };
-    void ask(host, { signal: this.#stop.signal, inTrouble }).then(
-      (answer) => {
-        this.#waiting.delete(host);
+    void request(host, { signal: this.#stop.signal, inTrouble: onTrouble }).then(
+      (response) => {
+        this.#pending.delete(host);
         if (this.#isOver) return;
         this.#errors.delete(host);
-        this.#answers.set(host, answer);
-        choice.onAnswer(host);
-        this.#answered();
+        this.#responses.set(host, response);
+        selector.onAnswer(host);
+        this.#onResponse();
       },
       (error: unknown) => {
-        this.#waiting.delete(host);
+        this.#pending.delete(host);
         if (this.#isOver) return;
         if (isFinal?.(error) === true) return this.#fail(error);
-        inTrouble(error);
+        onTrouble(error);
       },
     );
   }
 
-  #answered(): void {
-    const { choice, graceMs } = this.#asking;
-    if (!choice.isDone) return this.#more();
-    const ms = this.#waiting.size === 0 ? 0 : (graceMs?.(this.#answers) ?? 0);
+  #onResponse(): void {
+    const { choice: selector, graceMs } = this.#options;
+    if (!selector.isDone) return this.#contactNext();
+    const ms = this.#pending.size === 0 ? 0 : (graceMs?.(this.#responses) ?? 0);
     if (ms === 0) this.#end();
-    else this.#in(ms, () => this.#end());
+    else this.#startTimer(ms, () => this.#end());
   }
 
-  #giveUp(): void {
-    if (!this.#asking.choice.isDone) this.#end();
+  #onTimeout(): void {
+    if (!this.#options.choice.isDone) this.#end();
   }
 
   #end(): void {
     if (this.#isOver) return;
-    const { choice, lingerMs = 0 } = this.#asking;
-    const isEnough = choice.isDone;
+    const { choice: selector, lingerMs = 0 } = this.#options;
+    const isEnough = selector.isDone;
     this.#resolve({
       isEnough,
-      answers: new Map(this.#answers),
+      answers: new Map(this.#responses),
       errors: new Map(this.#errors),
-      silent: [...this.#waiting],
+      silent: [...this.#pending],
     });
-    this.#callOff();
-    if (isEnough && lingerMs > 0 && this.#waiting.size > 0)
-      this.#later(lingerMs, () => this.#stop.abort(notNeeded));
+    this.#cancelTimers();
+    if (isEnough && lingerMs > 0 && this.#pending.size > 0)
+      this.#schedule(lingerMs, () => this.#stop.abort(notNeeded));
     else this.#stop.abort(notNeeded);
   }
 
   #fail(error: unknown): void {
     this.#reject(error);
-    this.#callOff();
+    this.#cancelTimers();
     this.#stop.abort(notNeeded);
   }
 
-  #callOff(): void {
+  #cancelTimers(): void {
     this.#isOver = true;
-    for (const callOff of this.#timers.splice(0)) callOff();
+    for (const cancel of this.#timers.splice(0)) cancel();
   }
 }

@@ -1,15 +1,15 @@
 import { assert } from "../../../core/base/index.ts";
 
-/** Hosts that are remembered. */
+/** The number of hosts whose failures are remembered. */
 const hostsMax = 256;
 
 /**
- * Hosts that failed, and until when they are avoided: briefly after one failure, since everybody is slow while many
- * hosts start together, and twice as long after each further one in a row.
+ * Exponential backoff for each host that failed. The first delay is short, because every host is slow while many start
+ * together. It doubles with each consecutive failure.
  */
 export class Avoided {
-  /** Bound: `hostsMax` (256) hosts; the oldest is forgotten. */
-  readonly #rows = new Map<string, { readonly restMs: number; readonly untilMs: number }>();
+  /** Bound: `hostsMax` (256) hosts; the one that failed longest ago is forgotten. */
+  readonly #entries = new Map<string, { readonly delayMs: number; readonly untilMs: number }>();
   readonly #firstMs: number;
   readonly #longestMs: number;
   readonly #now: () => number;
@@ -18,32 +18,39 @@ export class Avoided {
     { firstMs, longestMs }: { readonly firstMs: number; readonly longestMs: number },
     now: () => number = () => performance.now(),
   ) {
-    assert(firstMs > 0 && firstMs <= longestMs, "the rests grow");
+    assert(
+      firstMs > 0 && firstMs <= longestMs,
+      "the first delay is positive and at most the longest",
+    );
     this.#firstMs = firstMs;
     this.#longestMs = longestMs;
     this.#now = now;
   }
 
+  /** Whether the host's backoff delay is still running. */
   has(host: string): boolean {
-    return this.#now() < (this.#rows.get(host)?.untilMs ?? 0);
+    return this.#now() < (this.#entries.get(host)?.untilMs ?? 0);
   }
 
-  /** Number of hosts that are avoided now. */
+  /** The number of hosts whose backoff delay is still running. */
   get count(): number {
-    return [...this.#rows.keys()].filter((host) => this.has(host)).length;
+    return [...this.#entries.keys()].filter((host) => this.has(host)).length;
   }
 
   failed(host: string): void {
-    const before = this.#rows.get(host)?.restMs;
-    const restMs = Math.min(before === undefined ? this.#firstMs : 2 * before, this.#longestMs);
+    const previousMs = this.#entries.get(host)?.delayMs;
+    const delayMs = Math.min(
+      previousMs === undefined ? this.#firstMs : 2 * previousMs,
+      this.#longestMs,
+    );
     // The newest failure comes last, so the oldest one is forgotten first.
-    this.#rows.delete(host);
-    this.#rows.set(host, { restMs, untilMs: this.#now() + restMs });
-    for (const oldest of this.#rows.keys())
-      if (this.#rows.size > hostsMax) this.#rows.delete(oldest);
+    this.#entries.delete(host);
+    this.#entries.set(host, { delayMs, untilMs: this.#now() + delayMs });
+    for (const oldest of this.#entries.keys())
+      if (this.#entries.size > hostsMax) this.#entries.delete(oldest);
   }
 
   delivered(host: string): void {
-    this.#rows.delete(host);
+    this.#entries.delete(host);
   }
 }

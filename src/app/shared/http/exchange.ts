@@ -5,7 +5,7 @@ import { hostOf, isPrivateAddress, outsideOnly } from "./inside.ts";
 import { loginFor } from "./logins.ts";
 import { OneBufferAgent, readInBulk } from "./one-buffer-agent.ts";
 
-/** A response whose headers have arrived. The caller must read its body or {@link drop} it. */
+/** A response whose headers have arrived. The caller must read its body or call {@link discardBody}. */
 export interface Answer {
   readonly statusCode: number;
   readonly headers: IncomingMessage["headers"];
@@ -16,60 +16,66 @@ export interface Question {
   readonly method: string;
   readonly headers: Record<string, string>;
   readonly body: Uint8Array | string | AsyncIterable<Uint8Array> | undefined;
-  /** Milliseconds to wait for the headers, and between two pieces of the body. 0 waits for ever. */
+  /** Milliseconds to wait for the headers, and between two pieces of the body. 0 waits forever. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
-  /** Whether the server may be in a private network. */
+  /** Whether the server may be in a private network. False turns on the SSRF guard. */
   readonly mayBeInside: boolean;
 }
 
 /**
- * With a `timeout`, Node closes an idle connection before the time that the server announces in `Keep-Alive`. No request may
- * have the same patience: Node would then leave it the short time-out of the idle connection that it reuses.
+ * With a `timeout`, Node closes an idle connection before the time that the server announces in `Keep-Alive`. No
+ * request may use this same timeout: Node would then leave it the short timeout of the idle connection that it reuses.
  */
-const kept = { keepAlive: true, timeout: 59_999 };
-const keptOutside = { ...kept, lookup: outsideOnly(withinNetwork) };
+const poolOptions = { keepAlive: true, timeout: 59_999 };
+const guardedPoolOptions = { ...poolOptions, lookup: outsideOnly(privateAddressError) };
 /**
- * Connections that were not checked are never used for requests that must stay outside private networks. Bound: Node's
- * pools of open connections: one set per server; idle ones close after 60 s.
+ * Requests under the SSRF guard have their own pool, so they never reuse a connection whose address was not checked.
+ * Bound: Node keeps one pool of connections per server, and closes idle ones after 60 s.
  */
-const agents = { any: new OneBufferAgent(kept), outside: new OneBufferAgent(keptOutside) };
-let secureAgents: { readonly any: SecureAgent; readonly outside: SecureAgent } | undefined;
+const agents = {
+  any: new OneBufferAgent(poolOptions),
+  guarded: new OneBufferAgent(guardedPoolOptions),
+};
+let secureAgents: { readonly any: SecureAgent; readonly guarded: SecureAgent } | undefined;
 
-function withinNetwork(place: string): CodedError {
-  return new CodedError("WITHIN_NETWORK", `${place} is within a private network`);
+function privateAddressError(target: string): CodedError {
+  return new CodedError(
+    "WITHIN_NETWORK",
+    `refusing to connect to ${target}: it is within a private network`,
+  );
 }
 
 /**
  * Performs one HTTP exchange over persistent connections. It uses `node:http` because loading a client library took a
  * third of the run time of a short command.
  */
-export async function exchange(url: string, question: Question): Promise<Answer> {
+export async function exchange(url: string, request: Question): Promise<Answer> {
   for (;;) {
-    const open = await opener(url, question);
-    // Whoever waits for `open` may have given up meanwhile. From here on, `answerTo` hears every error.
-    question.signal?.throwIfAborted();
-    const asked = open();
+    const open = await prepareRequest(url, request);
+    // The caller may have aborted while `prepareRequest` ran. From here on, `awaitResponse` receives every error.
+    request.signal?.throwIfAborted();
+    const outgoing = open();
     try {
-      return await answerTo(asked, question);
+      return await awaitResponse(outgoing, request);
     } catch (error) {
-      asked.destroy();
-      const code = asked.reusedSocket && (error as NodeJS.ErrnoException | null)?.code;
+      outgoing.destroy();
+      const code = outgoing.reusedSocket && (error as NodeJS.ErrnoException | null)?.code;
       if (code === "SILENT") closeIdleConnections(url);
-      // The server closed an idle connection while the request was on its way. Retry until a new connection is used.
-      // The server may have seen the request, so retry only idempotent ones (RFC 9110 §9.2.2).
-      if (code !== "ECONNRESET" || !isRepeatable(question)) throw error;
+      // The server closed an idle connection while the request was in flight. Retry until a new connection is used. The
+      // server may have seen the request, so retry only idempotent ones (RFC 9110 §9.2.2).
+      if (code !== "ECONNRESET" || !isRetryable(request)) throw error;
     }
   }
 }
 
-function isRepeatable({ method, body }: Question): boolean {
+function isRetryable({ method, body }: Question): boolean {
   return method !== "POST" && !isStream(body);
 }
 
 /**
- * Closes the pooled connections to a server after one of them fell silent. If a NAT forgot that one, it forgot the others
- * too, and each would cost a timeout.
+ * Closes the pooled connections to a server after one of them timed out. If a NAT dropped that connection, it dropped
+ * the others too, and each would cost a timeout.
  */
 function closeIdleConnections(url: string): void {
   const { port, protocol } = new URL(url);
@@ -80,7 +86,7 @@ function closeIdleConnections(url: string): void {
   for (const socket of idle) socket.destroy();
 }
 
-const dropBytesMax = 128 * 1024;
+const discardBytesMax = 128 * 1024;
 
 /** Discards the rest of a body so that the connection can be reused. A long body closes the connection. */
 export function drop(body: IncomingMessage): void {
@@ -88,98 +94,108 @@ export function drop(body: IncomingMessage): void {
   body.on("error", () => undefined);
   body.on("data", (piece: Buffer) => {
     bytes += piece.length;
-    if (bytes > dropBytesMax) body.destroy();
+    if (bytes > discardBytesMax) body.destroy();
   });
 }
 
-/** Returns what sends the request. */
-async function opener(url: string, question: Question): Promise<() => ClientRequest> {
-  const { method, timeoutMs: timeout, signal, mayBeInside } = question;
-  const headers = { ...loginFor(url), ...question.headers };
+/** Returns a function that opens the request. */
+async function prepareRequest(url: string, request: Question): Promise<() => ClientRequest> {
+  const { method, timeoutMs: timeout, signal, mayBeInside: allowPrivate } = request;
+  const headers = { ...loginFor(url), ...request.headers };
   const options = { method, headers, timeout, ...(signal === undefined ? {} : { signal }) };
-  const reach = mayBeInside ? "any" : "outside";
-  if (!mayBeInside && isPrivateAddress(hostOf(url))) throw withinNetwork(url);
-  if (!url.startsWith("https:")) return () => plain(url, { ...options, agent: agents[reach] });
+  const pool = allowPrivate ? "any" : "guarded";
+  if (!allowPrivate && isPrivateAddress(hostOf(url))) throw privateAddressError(url);
+  if (!url.startsWith("https:")) return () => plain(url, { ...options, agent: agents[pool] });
   // Loaded on demand: few commands need it.
-  const { Agent: SecureAgent, request } = await import("node:https");
-  secureAgents ??= { any: new SecureAgent(kept), outside: new SecureAgent(keptOutside) };
-  const agent = secureAgents[reach];
-  return () => request(url, { ...options, agent });
+  const { Agent: SecureAgent, request: requestHttps } = await import("node:https");
+  secureAgents ??= {
+    any: new SecureAgent(poolOptions),
+    guarded: new SecureAgent(guardedPoolOptions),
+  };
+  const agent = secureAgents[pool];
+  return () => requestHttps(url, { ...options, agent });
 }
 
 function isStream(body: Question["body"]): body is AsyncIterable<Uint8Array> {
   return body !== undefined && typeof body !== "string" && !(body instanceof Uint8Array);
 }
 
-/** Answers with a status of 1xx after which a request is given up. */
+/** The number of interim (1xx) responses after which a request fails. */
 const interimMax = 16;
 
-function answerTo(asked: ClientRequest, { body, timeoutMs }: Question): Promise<Answer> {
+function awaitResponse(outgoing: ClientRequest, { body, timeoutMs }: Question): Promise<Answer> {
   return new Promise((resolve, reject) => {
-    const late = (): void =>
-      void asked.destroy(new CodedError("SILENT", `no answer within ${timeoutMs} ms`));
+    const onTimeout = (): void =>
+      void outgoing.destroy(new CodedError("SILENT", `no response within ${timeoutMs} ms`));
     let headTimer: NodeJS.Timeout | undefined;
     const startTimer = (): void => {
-      if (timeoutMs > 0) headTimer = setTimeout(late, timeoutMs);
+      if (timeoutMs > 0) headTimer = setTimeout(onTimeout, timeoutMs);
     };
-    let hasAnswered = false;
-    const failed = (error: Error): void => {
+    let hasResponded = false;
+    const onError = (error: Error): void => {
       clearTimeout(headTimer);
       reject(error);
     };
-    asked.once("timeout", late).once("finish", startTimer).on("error", failed);
+    outgoing.once("timeout", onTimeout).once("finish", startTimer).on("error", onError);
     let interim = 0;
-    asked.on("information", () => {
+    outgoing.on("information", () => {
       if (++interim === interimMax)
-        asked.destroy(new CodedError("NO_SERVER", "the server sends interim answers only"));
+        outgoing.destroy(
+          new CodedError("NO_SERVER", "the server sent only interim (1xx) responses"),
+        );
     });
     // A switch to another protocol (101) ends the request without an error event.
-    asked.once("close", () => {
-      if (!hasAnswered)
-        failed(new CodedError("NO_SERVER", "the connection was closed without an answer"));
+    outgoing.once("close", () => {
+      if (!hasResponded)
+        onError(new CodedError("NO_SERVER", "the server closed the connection without a response"));
     });
-    asked.once("response", (answer) => {
-      hasAnswered = true;
+    outgoing.once("response", (response) => {
+      hasResponded = true;
       clearTimeout(headTimer);
-      asked.off("timeout", late).off("finish", startTimer);
-      giveUpWhenIdle(answer, timeoutMs);
-      readInBulk(answer);
-      // A server that answers before it received the whole body does not want the rest. Node sends no more of it.
-      answer.once("end", () => {
-        if (!asked.writableFinished) asked.destroy();
+      outgoing.off("timeout", onTimeout).off("finish", startTimer);
+      abortWhenIdle(response, timeoutMs);
+      readInBulk(response);
+      // A server that responds before it has received the whole body does not want the rest. Node sends no more of it.
+      response.once("end", () => {
+        if (!outgoing.writableFinished) outgoing.destroy();
       });
-      resolve({ statusCode: answer.statusCode ?? 0, headers: answer.headers, body: answer });
+      resolve({ statusCode: response.statusCode ?? 0, headers: response.headers, body: response });
     });
-    if (!isStream(body)) asked.end(body);
-    else send(body, asked).catch((error: Error) => void asked.destroy(error));
+    if (!isStream(body)) outgoing.end(body);
+    else sendBody(body, outgoing).catch((error: Error) => void outgoing.destroy(error));
   });
 }
 
-/** Sends a body. Asks for the next piece only when the kernel has the last one, so that it may be in the same memory. */
-async function send(body: AsyncIterable<Uint8Array>, asked: ClientRequest): Promise<void> {
+/**
+ * Sends a streamed body. Pulls the next piece only once the kernel has the last one, so the pieces may share a buffer.
+ */
+async function sendBody(body: AsyncIterable<Uint8Array>, outgoing: ClientRequest): Promise<void> {
   let wake: () => void = () => undefined;
-  asked.once("close", () => wake());
+  outgoing.once("close", () => wake());
   for await (const piece of body) {
-    if (asked.destroyed) return;
+    if (outgoing.destroyed) return;
     await new Promise<void>((done) => {
       wake = done;
-      asked.write(piece, () => done());
+      outgoing.write(piece, () => done());
     });
-    if (asked.destroyed) return;
+    if (outgoing.destroyed) return;
   }
-  asked.end();
+  outgoing.end();
 }
 
 /**
  * Aborts a response when the server sends nothing for `timeoutMs`. Unread data, now or at the previous check, means
- * that the delay is on this side.
+ * that the consumer is the cause of the delay.
  */
-function giveUpWhenIdle(answer: IncomingMessage, timeoutMs: number): void {
-  let isOurs = false;
-  answer.on("timeout", () => {
-    const wasOurs = isOurs;
-    isOurs = answer.readableLength > 0;
-    if (isOurs || wasOurs) answer.socket.setTimeout(timeoutMs);
-    else answer.destroy(new CodedError("SILENT", `no byte within ${timeoutMs} ms`));
+function abortWhenIdle(response: IncomingMessage, timeoutMs: number): void {
+  let hasUnread = false;
+  response.on("timeout", () => {
+    const hadUnread = hasUnread;
+    hasUnread = response.readableLength > 0;
+    if (hasUnread || hadUnread) response.socket.setTimeout(timeoutMs);
+    else
+      response.destroy(
+        new CodedError("SILENT", `the transfer stalled: no data for ${timeoutMs} ms`),
+      );
   });
 }

@@ -2,10 +2,10 @@ import { lookup as resolve } from "node:dns";
 import { BlockList, isIP, type LookupFunction } from "node:net";
 
 /**
- * Addresses that are not globally reachable (RFC 6890), and IPv6 ranges that embed IPv4 addresses. Bound: constant: 17
- * networks.
+ * The ranges that the guard against server-side request forgery (SSRF) blocks: addresses that are not globally
+ * reachable (RFC 6890), and IPv6 ranges that embed IPv4 addresses. Bound: a constant list of 17 networks.
  */
-const inside = new BlockList();
+const privateRanges = new BlockList();
 for (const [network, bits] of [
   ["0.0.0.0", 8],
   ["10.0.0.0", 8],
@@ -18,7 +18,7 @@ for (const [network, bits] of [
   ["198.18.0.0", 15],
   ["224.0.0.0", 3],
 ] as const)
-  inside.addSubnet(network, bits, "ipv4");
+  privateRanges.addSubnet(network, bits, "ipv4");
 for (const [network, bits] of [
   ["::", 96],
   ["64:ff9b::", 96],
@@ -28,12 +28,12 @@ for (const [network, bits] of [
   ["fe80::", 10],
   ["ff00::", 8],
 ] as const)
-  inside.addSubnet(network, bits, "ipv6");
+  privateRanges.addSubnet(network, bits, "ipv6");
 
 /** Whether an address belongs to a private network or to this machine. IPv4-mapped addresses count as IPv4. */
 export function isPrivateAddress(address: string): boolean {
   const family = isIP(address);
-  return family !== 0 && inside.check(address, family === 6 ? "ipv6" : "ipv4");
+  return family !== 0 && privateRanges.check(address, family === 6 ? "ipv6" : "ipv4");
 }
 
 /** Returns the host in a URL: a name, or an address without brackets. Empty if the URL is invalid. */
@@ -43,16 +43,16 @@ export function hostOf(url: string): string {
 }
 
 /**
- * Returns a name resolution for new connections that fails if a name leads into a private network. A check before the
- * request would resolve the name another time, with another result if its owner wishes (DNS rebinding). Connections to
- * an address resolve no name: check these with {@link isPrivateAddress}.
+ * Returns a DNS lookup for new connections that fails if a name resolves to a private address (SSRF guard). A check
+ * before the request would resolve the name a second time, and its owner could return another address then (DNS
+ * rebinding). Connections to an IP address need no lookup: check these with {@link isPrivateAddress}.
  */
-export function outsideOnly(refused: (place: string) => Error): LookupFunction {
+export function outsideOnly(createError: (target: string) => Error): LookupFunction {
   return (hostname, options, done) => {
     resolve(hostname, { ...options, all: true }, (error, addresses) => {
       if (error !== null) return done(error, []);
-      const found = addresses.find(({ address }) => isPrivateAddress(address));
-      if (found !== undefined) return done(refused(`${hostname} (${found.address})`), []);
+      const blocked = addresses.find(({ address }) => isPrivateAddress(address));
+      if (blocked !== undefined) return done(createError(`${hostname} (${blocked.address})`), []);
       if (options.all === true) return done(null, addresses);
       return done(null, addresses[0]?.address ?? "", addresses[0]?.family);
     });

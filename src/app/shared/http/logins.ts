@@ -1,31 +1,31 @@
 import { unescape as unescaped } from "node:querystring";
 
 /**
- * Address with a slash at its end → the header with the login that the user gave for it. Bound: the addresses with a
- * password on the command line.
+ * Base URL with a trailing slash → the `Authorization` header for the credentials that the user gave with it. Bound:
+ * the URLs on the command line that contain credentials.
  */
-const logins = new Map<string, { readonly authorization: string }>();
+const credentials = new Map<string, { readonly authorization: string }>();
 
 /**
- * Takes user and password out of an address that the user gave, so that they appear in no message. From then on, this
- * process sends them with every request at or below that address.
+ * Removes user name and password from a URL that the user gave, so that they appear in no message, and returns the
+ * rest. From then on, this process sends them with every request at or below that URL.
  */
 export function keepLoginOf(address: string): string {
   const url = URL.canParse(address) ? new URL(address) : undefined;
   if (url === undefined || (url.username === "" && url.password === "")) return address;
-  // People also write a percent sign as it is.
-  const login = `${unescaped(url.username)}:${unescaped(url.password)}`;
-  const bare = `${url.origin}${url.pathname === "/" ? "" : url.pathname}`;
-  logins.set(bare.replace(/\/*$/, "/"), {
-    authorization: `Basic ${Buffer.from(login).toString("base64")}`,
+  // Users may leave a percent sign unescaped.
+  const userAndPassword = `${unescaped(url.username)}:${unescaped(url.password)}`;
+  const baseUrl = `${url.origin}${url.pathname === "/" ? "" : url.pathname}`;
+  credentials.set(baseUrl.replace(/\/*$/, "/"), {
+    authorization: `Basic ${Buffer.from(userAndPassword).toString("base64")}`,
   });
-  return `${bare}${url.search}`;
+  return `${baseUrl}${url.search}`;
 }
 
-/** The header that a request to this URL needs, if any. */
+/** Returns the `Authorization` header for a request to this URL, if it needs one. */
 export function loginFor(url: string): Readonly<Record<string, string>> {
-  const asked = `${url.split("?", 1)[0]}/`;
-  const above = [...logins.keys()].filter((address) => asked.startsWith(address));
-  const [nearest = ""] = above.sort((a, b) => b.length - a.length);
-  return logins.get(nearest) ?? {};
+  const target = `${url.split("?", 1)[0]}/`;
+  const prefixes = [...credentials.keys()].filter((address) => target.startsWith(address));
+  const [longest = ""] = prefixes.sort((a, b) => b.length - a.length);
+  return credentials.get(longest) ?? {};
 }

@@ -2,27 +2,26 @@ import { Agent, type ClientRequestArgs, type IncomingMessage } from "node:http";
 import { createConnection, type NetConnectOpts, type Socket } from "node:net";
 
 /**
- * Most bytes that are taken from a connection at a time. Node reads up to 32 times before it looks at anything else, and
- * heads and chunks of one byte take long to parse. So only a body of a stated length is read in bulk.
+ * The size of one read from a connection, bytes. Node reads up to 32 times before it does other work, and headers and
+ * one-byte chunks are slow to parse. So only a body with a `Content-Length` is read in bulk.
  */
 const readBytes = { usual: 64 * 1024, bulk: 1024 * 1024 };
-let shared: Buffer | undefined;
+let sharedBuffer: Buffer | undefined;
 /**
- * Connection → number of its bytes up to which they surely belong to such a body. Bound: one number per open
- * connection.
+ * Connection → the offset up to which its bytes certainly belong to such a body. Bound: one number per open connection.
  */
 const bodyEnds = new WeakMap<Socket, number>();
 
 /** The part of the shared buffer into which a connection reads next. */
 function bufferFor(socket: Socket | undefined): Buffer {
-  shared ??= Buffer.allocUnsafeSlow(readBytes.bulk);
-  const left = socket === undefined ? 0 : (bodyEnds.get(socket) ?? 0) - socket.bytesRead;
-  return shared.subarray(0, Math.max(readBytes.usual, left));
+  sharedBuffer ??= Buffer.allocUnsafeSlow(readBytes.bulk);
+  const remaining = socket === undefined ? 0 : (bodyEnds.get(socket) ?? 0) - socket.bytesRead;
+  return sharedBuffer.subarray(0, Math.max(readBytes.usual, remaining));
 }
 
 /**
- * An agent whose connections all read into one buffer. Node otherwise takes new memory for each read, which makes V8
- * collect its whole heap again and again. The HTTP parser copies what it keeps before the next read.
+ * An agent whose connections all read into one buffer. Node otherwise allocates memory for each read, which causes
+ * frequent full garbage collections. The HTTP parser copies what it keeps before the next read.
  */
 export class OneBufferAgent extends Agent {
   override createConnection(options: ClientRequestArgs): Socket {
@@ -30,7 +29,7 @@ export class OneBufferAgent extends Agent {
     const buffer = (): Buffer => bufferFor(socket);
     const callback = (bytes: number, read: Uint8Array): boolean => {
       socket?.emit("data", read.subarray(0, bytes));
-      // Whoever cannot take more pauses the connection.
+      // A consumer that needs backpressure pauses the connection itself.
       return true;
     };
     socket = createConnection({ ...(options as NetConnectOpts), onread: { buffer, callback } });
@@ -38,10 +37,10 @@ export class OneBufferAgent extends Agent {
   }
 }
 
-/** Has the body of an answer read in large pieces, if it needs no parsing. */
-export function readInBulk(answer: IncomingMessage): void {
-  const { "content-length": length, "transfer-encoding": coding } = answer.headers;
+/** Switches to large reads for the body of a response, if the body needs no parsing. */
+export function readInBulk(response: IncomingMessage): void {
+  const { "content-length": length, "transfer-encoding": coding } = response.headers;
   if (coding !== undefined || length === undefined) return;
-  // The read that brought the head may have brought some of the body.
-  bodyEnds.set(answer.socket, answer.socket.bytesRead - readBytes.usual + Number(length));
+  // The read that returned the headers may have included a part of the body.
+  bodyEnds.set(response.socket, response.socket.bytesRead - readBytes.usual + Number(length));
 }

@@ -4,18 +4,18 @@ import { CodedError } from "../../../core/base/index.ts";
 export const leastBytesPerMs = 64;
 
 /**
- * A source that lags is left after a moment, to try another one. Once so many `sources` have lagged, the own line is
- * probably the cause, and sources get their time for `ms` milliseconds.
+ * Detects a slow local link. A slow source is normally dropped quickly in favour of another. Once this many `sources`
+ * have been slow, our own link is the likely cause, and slow sources are tolerated for `ms` milliseconds.
  */
 export const slowLine = { sources: 2, ms: 600_000 } as const;
 
-/** Whether bytes came, but too few. Silence is another fault. */
+/** Whether a transfer failed because data arrived too slowly. An idle timeout has another code. */
 export function isTooSlow(error: unknown): boolean {
   const { code, cause } = error as { code?: unknown; cause?: { code?: unknown } };
   return code === "TOO_SLOW" || cause?.code === "TOO_SLOW";
 }
 
-/** The slowest transfer that is waited for. */
+/** The lowest acceptable transfer rate. */
 export interface Pace {
   readonly bytesPerMs: number;
   /** By how many milliseconds a server may lag behind that rate. */
@@ -23,20 +23,20 @@ export interface Pace {
 }
 
 /**
- * Passes on a body. Throws TOO_SLOW as soon as its server has fallen behind the pace. The time that the reader takes does
- * not count.
+ * Passes a body through, and throws TOO_SLOW as soon as the server falls behind the minimum rate. Time spent in the
+ * consumer does not count.
  */
 export async function* steadily(
   body: AsyncIterable<Uint8Array>,
   { bytesPerMs, lagMs }: Pace,
 ): AsyncGenerator<Uint8Array> {
-  let [bytes, waitedMs, askedMs] = [0, 0, performance.now()];
+  let [bytes, waitedMs, waitStartMs] = [0, 0, performance.now()];
   for await (const piece of body) {
     bytes += piece.length;
-    waitedMs += performance.now() - askedMs;
+    waitedMs += performance.now() - waitStartMs;
     if (waitedMs > lagMs + bytes / bytesPerMs)
       throw new CodedError("TOO_SLOW", `only ${bytes} bytes within ${Math.round(waitedMs)} ms`);
     yield piece;
-    askedMs = performance.now();
+    waitStartMs = performance.now();
   }
 }

@@ -2,7 +2,7 @@ import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import { type Answer, exchange } from "./exchange.ts";
 import { type Pace, steadily } from "./steady.ts";
 
-/** A server answered with an error, or not with what was requested. */
+/** A server responded with an error, or with something other than what was requested. */
 export class ServerError extends Error {
   override readonly name = "ServerError";
   readonly status: number;
@@ -17,27 +17,33 @@ export class ServerError extends Error {
   }
 }
 
-/** Milliseconds without a byte after which a request is given up. */
+/** The default idle timeout: a request fails after this many milliseconds without a byte. */
 export const stallMs = 15_000;
 
 type Body = Uint8Array | string | AsyncIterable<Uint8Array>;
 
-/** Decides whether the server of a URL may be in a private network. */
+/**
+ * Guards against server-side request forgery (SSRF): returns true if the server of this URL may be in a private
+ * network. Otherwise the request fails with WITHIN_NETWORK if it resolves to a private address.
+ */
 export type Reach = (url: string) => boolean;
 
-/** How to ask, and how long to wait. */
+/** The content and the time limits of a request. */
 export interface Ask {
   readonly method?: "GET" | "POST" | "PUT" | "HEAD";
   readonly headers?: Record<string, string>;
   readonly body?: Body;
-  /** Milliseconds to wait for the headers, and between two pieces of the body. 0 waits for ever. */
+  /** Milliseconds to wait for the headers, and between two pieces of the body. 0 waits forever. */
   readonly timeoutMs?: number;
-  /** Milliseconds until the whole answer must have arrived. Default: twice the patience. {@link ask} ignores it. */
+  /**
+   * Milliseconds until the whole response must have arrived. Default: twice the timeout. {@link sendRequest} ignores
+   * it.
+   */
   readonly deadlineMs?: number;
-  /** Ends an answer that drips long before its deadline. {@link ask} ignores it. */
+  /** Aborts a trickling response long before its deadline. {@link sendRequest} ignores it. */
   readonly pace?: Pace | undefined;
   readonly signal?: AbortSignal;
-  /** Default: every server may be in a private network. Needed where strangers choose URLs. */
+  /** Required where untrusted parties choose the URL. By default, every server may be in a private network. */
   readonly reach?: Reach | undefined;
 }
 
@@ -52,38 +58,41 @@ export async function ask(url: string, options: Ask = {}): Promise<Answer> {
     mayBeInside: options.reach?.(url) ?? true,
   });
   if (response.statusCode >= 200 && response.statusCode < 300) return response;
-  const text = await textOf(response, url, 2 * (options.timeoutMs || stallMs));
-  const { code, message } = errorOf(text);
+  const text = await readErrorText(response, url, 2 * (options.timeoutMs || stallMs));
+  const { code, message } = parseError(text);
   throw new ServerError(url, response.statusCode, code, message ?? `HTTP ${response.statusCode}`);
 }
 
-/** Reads the text of an error. If it stalls or takes longer than `ms`, it has none: a server could drip it for days. */
-async function textOf({ body }: Answer, url: string, ms: number): Promise<string> {
-  let isLate = false;
+/**
+ * Reads the body of an error response. Returns an empty string if it stalls or takes longer than `ms`: a server could
+ * trickle it for days.
+ */
+async function readErrorText({ body }: Answer, url: string, ms: number): Promise<string> {
+  let hasTimedOut = false;
   const timer = setTimeout(() => {
-    isLate = true;
+    hasTimedOut = true;
     body.destroy();
   }, ms);
   try {
     return (await readAll(body, limits.requestBytesMax, url)).toString();
   } catch (error) {
-    if (isLate || (error instanceof CodedError && error.code === "SILENT")) return "";
+    if (hasTimedOut || (error instanceof CodedError && error.code === "SILENT")) return "";
     throw error;
   } finally {
     clearTimeout(timer);
   }
 }
 
-function errorOf(text: string): { readonly code: string; readonly message: string | undefined } {
-  const { code, message } = fieldsOf(text) ?? {};
+function parseError(text: string): { readonly code: string; readonly message: string | undefined } {
+  const { code, message } = parseJsonObject(text) ?? {};
   return {
     code: typeof code === "string" && /^[A-Z][A-Z0-9_]{0,63}$/.test(code) ? code : "HTTP",
-    message: typeof message === "string" ? beginningOf(message) : undefined,
+    message: typeof message === "string" ? truncateMessage(message) : undefined,
   };
 }
 
-/** Returns a copy, because a slice would keep the whole message in memory for as long as somebody keeps the error. */
-function beginningOf(message: string): string {
+/** Truncates to a copy, because a slice would keep the whole message in memory for as long as the error lives. */
+function truncateMessage(message: string): string {
   return Buffer.from(message).toString("utf8", 0, limits.errorMessageBytesMax);
 }
 
@@ -93,10 +102,10 @@ export async function readAll(
   max: number,
   url: string,
 ): Promise<Buffer> {
-  return Buffer.concat(await piecesOf(body, max, url));
+  return Buffer.concat(await readPieces(body, max, url));
 }
 
-async function piecesOf(
+async function readPieces(
   body: AsyncIterable<Uint8Array>,
   max: number,
   url: string,
@@ -106,27 +115,29 @@ async function piecesOf(
   for await (const piece of body) {
     length += piece.length;
     if (length > max)
-      throw new ServerError(url, 200, "TOO_LONG", `the answer is longer than ${max} bytes`);
+      throw new ServerError(url, 200, "TOO_LONG", `the response is longer than ${max} bytes`);
     pieces.push(piece);
   }
   return pieces;
 }
 
-/** Requests a document of at most `max` bytes. The deadline covers the whole answer, however slowly it arrives. */
+/** Requests a document of at most `max` bytes. The deadline covers the whole response, however slowly it arrives. */
 export async function askBytes(url: string, max: number, options: Ask = {}): Promise<Buffer> {
   return Buffer.concat(await askPieces(url, max, options));
 }
 
-/** Like {@link askBytes}, but returns the pieces as they arrived: joining a long answer costs as much as hashing it. */
+/**
+ * Like {@link getBytes}, but returns the pieces as they arrived: joining a long response costs as much as hashing it.
+ */
 export async function askPieces(
   url: string,
   max: number,
   options: Ask = {},
 ): Promise<readonly Uint8Array[]> {
-  const stop = stopWithin(options.deadlineMs ?? 2 * (options.timeoutMs ?? stallMs), options.signal);
+  const stop = abortAfter(options.deadlineMs ?? 2 * (options.timeoutMs ?? stallMs), options.signal);
   try {
     const { body } = await ask(url, { ...options, signal: stop.signal });
-    return await piecesOf(paced(body, options), max, url);
+    return await readPieces(withMinimumRate(body, options), max, url);
   } catch (error) {
     throw stop.causeOf(error);
   } finally {
@@ -134,19 +145,19 @@ export async function askPieces(
   }
 }
 
-/** Like {@link stopWith}, and aborts with TOO_SLOW after `ms` milliseconds. */
-function stopWithin(
+/** Like {@link linkedAbort}, but also aborts with TOO_SLOW after `ms` milliseconds. */
+function abortAfter(
   ms: number,
   signal: AbortSignal | undefined,
 ): { readonly signal: AbortSignal; causeOf(error: unknown): unknown; end(): void } {
   const stop = stopWith(signal);
   const timer = setTimeout(
-    () => stop.abort(new CodedError("TOO_SLOW", `no complete answer within ${ms} ms`)),
+    () => stop.abort(new CodedError("TOO_SLOW", `no complete response within ${ms} ms`)),
     ms,
   );
   return {
     signal: stop.signal,
-    // An aborted request says only that it was aborted.
+    // The error of an aborted request does not carry the reason.
     causeOf: (error) => (stop.signal.reason instanceof CodedError ? stop.signal.reason : error),
     end: () => {
       clearTimeout(timer);
@@ -155,27 +166,30 @@ function stopWithin(
   };
 }
 
-function paced(body: AsyncIterable<Uint8Array>, { pace }: Ask): AsyncIterable<Uint8Array> {
-  return pace === undefined ? body : steadily(body, pace);
+function withMinimumRate(
+  body: AsyncIterable<Uint8Array>,
+  { pace: minimumRate }: Ask,
+): AsyncIterable<Uint8Array> {
+  return minimumRate === undefined ? body : steadily(body, minimumRate);
 }
 
 /**
- * Returns a signal that also aborts with another one. `AbortSignal.any` with a time-out signal is no alternative:
- * nothing references that signal, and after a garbage collection it never fires (Node 20).
+ * Returns an abort controller that also aborts when `signal` does. `AbortSignal.any` with a timeout signal is no
+ * alternative: nothing references that signal, and after a garbage collection it never fires (Node 20).
  */
 export function stopWith(signal: AbortSignal | undefined): {
   readonly signal: AbortSignal;
   abort(reason?: unknown): void;
-  /** Stops listening to the other signal. */
+  /** Stops listening to the parent signal. */
   end(): void;
 } {
-  const own = new AbortController();
-  const abort = (): void => own.abort(signal?.reason);
+  const controller = new AbortController();
+  const abort = (): void => controller.abort(signal?.reason);
   if (signal?.aborted === true) abort();
   signal?.addEventListener("abort", abort, { once: true });
   return {
-    signal: own.signal,
-    abort: (reason) => own.abort(reason),
+    signal: controller.signal,
+    abort: (reason) => controller.abort(reason),
     end: () => signal?.removeEventListener("abort", abort),
   };
 }
@@ -183,23 +197,23 @@ export function stopWith(signal: AbortSignal | undefined): {
 /** A JSON object from another host. Each field may be missing, or of any type. */
 export type Fields = Readonly<Record<string, unknown>>;
 
-function isFields(value: unknown): value is Fields {
+function isJsonObject(value: unknown): value is Fields {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 /** Parses a JSON object. Returns `undefined` for anything else. */
-function fieldsOf(text: string): Fields | undefined {
+function parseJsonObject(text: string): Fields | undefined {
   try {
     const value: unknown = JSON.parse(text);
-    return isFields(value) ? value : undefined;
+    return isJsonObject(value) ? value : undefined;
   } catch {
     return undefined;
   }
 }
 
-/** Returns the objects among the first `most` items of a list; none if the value is not a list. */
-export function rowsOf(value: unknown, most: number): readonly Fields[] {
-  return Array.isArray(value) ? value.slice(0, most).filter(isFields) : [];
+/** Returns the objects among the first `max` items of an array; none if the value is not an array. */
+export function rowsOf(value: unknown, max: number): readonly Fields[] {
+  return Array.isArray(value) ? value.slice(0, max).filter(isJsonObject) : [];
 }
 
 /** Whether a value is a natural number that a double can hold exactly. */
@@ -207,15 +221,17 @@ export function isNatural(value: unknown): value is number {
   return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
 }
 
-/** Requests a JSON object. Throws ServerError, also if the answer is anything else. */
+/** Requests a JSON object. Throws {@link ServerError} for an error status, or if the response is not a JSON object. */
 export async function askFields(url: string, options: Ask = {}): Promise<Fields> {
   const bytes = await askBytes(url, 4 * limits.requestBytesMax, options);
-  const fields = fieldsOf(bytes.toString());
+  const fields = parseJsonObject(bytes.toString());
   if (fields !== undefined) return fields;
-  throw new ServerError(url, 200, "NOT_JSON", "the answer is not a JSON object");
+  throw new ServerError(url, 200, "NOT_JSON", "the response is not a JSON object");
 }
 
-/** Like {@link askFields}, but takes the types of the fields on trust. Only for commands that show an answer to people. */
+/**
+ * Like {@link getJsonObject}, but does not check the types of the fields. Only for commands that print the response.
+ */
 export async function askJson<T>(url: string, options: Ask = {}): Promise<T> {
   return (await askFields(url, options)) as T;
 }
@@ -227,9 +243,9 @@ export interface BulkItem {
 }
 
 /** Splits a byte stream into records: a header of fixed size, then `lengthOf(header)` bytes. */
-async function* cut(
+async function* splitRecords(
   body: AsyncIterable<Uint8Array>,
-  form: {
+  format: {
     readonly headBytes: number;
     readonly max: number;
     readonly lengthOf: (head: Buffer) => number;
@@ -237,20 +253,20 @@ async function* cut(
 ): AsyncGenerator<{ readonly head: Buffer; readonly bytes: Buffer }> {
   let pending: Buffer[] = [];
   let length = 0;
-  let needed = form.headBytes;
+  let needed = format.headBytes;
   for await (const piece of body) {
     pending.push(Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength));
     length += piece.length;
     if (length < needed) continue;
     let buffer = Buffer.concat(pending);
-    for (needed = form.headBytes; buffer.length >= needed; needed = form.headBytes) {
-      const head = buffer.subarray(0, form.headBytes);
-      const size = form.lengthOf(head);
-      if (size > form.max)
-        throw new CodedError("MALFORMED", `a record of ${size} bytes, more than ${form.max}`);
+    for (needed = format.headBytes; buffer.length >= needed; needed = format.headBytes) {
+      const head = buffer.subarray(0, format.headBytes);
+      const size = format.lengthOf(head);
+      if (size > format.max)
+        throw new CodedError("MALFORMED", `a record of ${size} bytes, more than ${format.max}`);
       needed += size;
       if (buffer.length < needed) break;
-      yield { head, bytes: buffer.subarray(form.headBytes, needed) };
+      yield { head, bytes: buffer.subarray(format.headBytes, needed) };
       buffer = buffer.subarray(needed);
     }
     pending = [buffer];
@@ -264,12 +280,12 @@ export async function* readBulk(
   body: AsyncIterable<Uint8Array>,
   itemMax: number,
 ): AsyncGenerator<BulkItem> {
-  const form = {
+  const format = {
     headBytes: bulkHeadBytes,
     max: itemMax,
     lengthOf: (head: Buffer) => head.readUInt32BE(32),
   };
-  for await (const { head, bytes } of cut(body, form)) {
+  for await (const { head, bytes } of splitRecords(body, format)) {
     yield { digest: head.toString("hex", 0, 32) as Digest, bytes };
   }
 }
@@ -279,8 +295,8 @@ export async function* readFrames(
   body: AsyncIterable<Uint8Array>,
   frameMax: number,
 ): AsyncGenerator<Buffer> {
-  const form = { headBytes: 4, max: frameMax, lengthOf: (head: Buffer) => head.readUInt32BE(0) };
-  for await (const { bytes } of cut(body, form)) yield bytes;
+  const format = { headBytes: 4, max: frameMax, lengthOf: (head: Buffer) => head.readUInt32BE(0) };
+  for await (const { bytes } of splitRecords(body, format)) yield bytes;
 }
 
 /** Length of the header before each item of a bulk body. */
@@ -293,13 +309,13 @@ export function bulkHead(digest: Digest, length: number): Buffer {
   return head;
 }
 
-/** Writes a {@link bulkHead} into the first bytes of `room`. */
+/** Writes a {@link bulkHeader} into the first bytes of `target`. */
 export function writeBulkHead(
-  room: Buffer,
+  target: Buffer,
   { digest, length }: { readonly digest: Digest; readonly length: number },
 ): void {
-  room.write(digest, 0, "hex");
-  room.writeUInt32BE(length, 32);
+  target.write(digest, 0, "hex");
+  target.writeUInt32BE(length, 32);
 }
 
 /** Yields the distinct items in groups of at most `count`. */
@@ -318,30 +334,31 @@ export function* groupsOf<T>(items: Iterable<T>, count: number): Generator<Reado
 
 /**
  * Requests many small items by digest from one server, up to 32 MiB. The server sends those that it has, each once,
- * within `deadlineMs`. The caller must verify the bytes. An item that was not requested is an error but no lie: it
- * proves nothing.
+ * within `deadlineMs`. The caller must verify the bytes. An item that was not requested is an error, but not proof of
+ * misbehaviour.
  */
-// biome-ignore lint/complexity/useMaxParams: a question has these three facts, and its time
+// biome-ignore lint/complexity/useMaxParams: the server, the kind and the digests are all required
 export async function* askBulk(
   base: string,
   kind: "blobs" | "nodes",
   digests: ReadonlySet<Digest>,
   options: Pick<Ask, "timeoutMs" | "deadlineMs" | "pace" | "signal" | "reach"> = {},
 ): AsyncGenerator<BulkItem> {
-  const { timeoutMs = stallMs, deadlineMs = 8 * stallMs, reach } = options;
+  const { timeoutMs = stallMs, deadlineMs = 8 * stallMs, reach: ssrfGuard } = options;
   const url = `${base}/.smalti/v1/${kind}`;
-  const stop = stopWithin(deadlineMs, options.signal);
+  const stop = abortAfter(deadlineMs, options.signal);
   try {
     const { body } = await ask(url, {
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ digests: [...digests] }),
-      ...{ timeoutMs, reach },
+      timeoutMs,
+      reach: ssrfGuard,
       signal: stop.signal,
     });
-    yield* askedOnly(
+    yield* requestedOnly(
       readBulk(
-        paced(body, options),
+        withMinimumRate(body, options),
         kind === "blobs" ? limits.packedBlobBytesMax : limits.requestBytesMax,
       ),
       { url, digests },
@@ -353,14 +370,14 @@ export async function* askBulk(
   }
 }
 
-/** Passes on items that were requested, each once. */
-async function* askedOnly(
+/** Passes items through, and throws at the first one that was not requested or is repeated. */
+async function* requestedOnly(
   items: AsyncIterable<BulkItem>,
   { url, digests }: { readonly url: string; readonly digests: ReadonlySet<Digest> },
 ): AsyncGenerator<BulkItem> {
-  const owed = new Set(digests);
+  const outstanding = new Set(digests);
   for await (const item of items) {
-    if (!owed.delete(item.digest))
+    if (!outstanding.delete(item.digest))
       throw new ServerError(
         url,
         200,

@@ -1,6 +1,6 @@
 import type { PublicKey } from "../../../../core/base/index.ts";
 
-/** One host's opinion on another, with the reason in words. */
+/** One host's opinion on another, with a human-readable reason. */
 export interface OpinionRow {
   readonly by: string;
   readonly about: string;
@@ -20,7 +20,7 @@ export interface ConvictionRow {
   readonly key: PublicKey;
   readonly role: "writer" | "reader";
   readonly kind: string;
-  /** Number of misdeeds that are proven in the order. */
+  /** Number of offences for which evidence was ordered. */
   readonly count: number;
   /** The last proof: `/.smalti/evidence/ID`. */
   readonly evidence: string;
@@ -35,11 +35,11 @@ export interface MirrorRow {
   readonly role: "writer" | "reader";
   readonly name: string | undefined;
   readonly key: PublicKey | undefined;
-  /** Height that it claims to serve. `undefined` if this host did not ask, or got no answer. */
+  /** Height that it claims to serve. `undefined` if this host did not ask, or got no response. */
   readonly height: number | undefined;
-  /** How many heights it was behind this host when it said so. */
+  /** How many heights it was behind this host when it reported that height. */
   readonly behind?: number | undefined;
-  /** The newest checkpoint that it showed this host, which anybody can verify. */
+  /** The newest checkpoint that it sent to this host, which anybody can verify. */
   readonly checkpoint?: string | undefined;
   /** Why it should not be used; `undefined` for those in `mirrors.txt`. */
   readonly problem: string | undefined;
@@ -53,11 +53,11 @@ export interface OpinionsReport {
   /** The matrix is the same at every host that has executed this commit. */
   readonly commit: number;
   readonly writers: readonly string[];
-  /** Opinions in the order. The row is the writer that has the opinion, the column the one that it is about. */
+  /** The ordered opinions. The row is the writer that holds the opinion, and the column is its subject. */
   readonly matrix: Readonly<Record<string, Readonly<Record<string, string>>>>;
   /** Reasons of all opinions in the matrix that are not "ok". */
   readonly reasons: readonly OpinionRow[];
-  /** Present opinions of this host. They may not be in the order yet. */
+  /** Current opinions of this host. They may not be ordered yet. */
   readonly own: readonly OpinionRow[];
   /** The same, signed with this host's key: canonical statements, base64. */
   readonly signed: readonly string[];
@@ -74,6 +74,6 @@ export interface EvidenceRow {
   readonly key: PublicKey;
   readonly detail: string;
   readonly bytes: number;
-  /** Whether the proof is in the order, or was only found here. */
+  /** Whether the proof is ordered, or so far known only to this host. */
   readonly state: "ordered" | "found";
 }

@@ -8,68 +8,76 @@ import { sendMany } from "../limits/large-answers.ts";
 import { ChunkLists } from "./chunk-lists.ts";
 import type { GatewayHost } from "./host-api.ts";
 
-/** Serves content and directory nodes by digest, one by one and many at once. */
-export function blobRoutes(server: FastifyInstance, now: () => GatewayHost): void {
+/** Serves content and directory nodes by digest, individually and in bulk. */
+export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   const chunkLists = new ChunkLists();
   server.route({
     method: ["GET", "HEAD"],
     url: "/.smalti/blob/sha256/:digest",
     handler: async (request, reply) => {
       const { digest } = request.params as { digest: string };
-      const size = isDigest(digest) ? now().blobs.size(digest) : undefined;
+      const size = isDigest(digest) ? currentHost().blobs.size(digest) : undefined;
       if (!isDigest(digest) || size === undefined)
-        return refuseCode(reply, "NOT_FOUND", "no such blob here");
+        return refuseCode(reply, "NOT_FOUND", "this host does not have that blob");
       reply.header("etag", `"${digest}"`).header("accept-ranges", "bytes");
       reply
         .header("cache-control", "public, max-age=31536000, immutable")
         .type("application/octet-stream");
-      return sendBlob({ host: now(), request, reply }, { digest, size });
+      return sendBlob({ host: currentHost(), request, reply }, { digest, size });
     },
   });
   server.get("/.smalti/v1/blobs/:digest/sums", async (request, reply) => {
     const { digest } = request.params as { digest: string };
-    const size = isDigest(digest) ? now().blobs.size(digest) : undefined;
-    const found = isDigest(digest) ? await now().blobs.sums(digest) : undefined;
-    if (found === undefined || size === undefined)
-      return refuseCode(reply, "NOT_FOUND", "no such large blob here");
-    const { chunkBytes, sums } = found;
-    const splice = isDigest(digest) ? now().blobs.spliceOf?.(digest) : undefined;
+    const size = isDigest(digest) ? currentHost().blobs.size(digest) : undefined;
+    const checksums = isDigest(digest) ? await currentHost().blobs.sums(digest) : undefined;
+    if (checksums === undefined || size === undefined)
+      return refuseCode(reply, "NOT_FOUND", "this host has no large blob with that digest");
+    const { chunkBytes, sums } = checksums;
+    const splice = isDigest(digest) ? currentHost().blobs.spliceOf?.(digest) : undefined;
     return reply
       .header("cache-control", "no-store")
       .send({ size, chunkBytes, sums: toBase64(sums), splice });
   });
   server.get("/.smalti/v1/blobs/:digest/chunks", async (request, reply) => {
     const { digest } = request.params as { digest: string };
-    // The list of an arriving blob is only a publisher's word.
-    const isStored = isDigest(digest) && now().blobs.has(digest);
+    // The chunk list of an incomplete blob is only the publisher's claim, so it must not be cached.
+    const isStored = isDigest(digest) && currentHost().blobs.has(digest);
     const client = clientOf(request);
     const list = isDigest(digest)
-      ? await chunksOf(now(), chunkLists, { digest, client })
+      ? await findChunkList(currentHost(), chunkLists, { digest, client })
       : undefined;
     if (list === undefined)
-      return refuseCode(reply, "NOT_FOUND", "no blob of several chunks has that digest here");
+      return refuseCode(reply, "NOT_FOUND", "this host has no multi-chunk blob with that digest");
     return reply
       .header("cache-control", isStored ? "public, max-age=31536000, immutable" : "no-store")
       .type("application/octet-stream")
       .send(Buffer.from(list));
   });
   server.post("/.smalti/v1/blobs", async (request, reply) => {
-    const digests = digestsOf(request);
+    const digests = parseDigests(request);
     if (digests === undefined)
-      return refuseCode(reply, "BAD_REQUEST", `digests: up to ${limits.bulkDigestsMax} digests`);
+      return refuseCode(
+        reply,
+        "BAD_REQUEST",
+        `digests must be a list of up to ${limits.bulkDigestsMax} digests`,
+      );
     reply.type("application/octet-stream");
-    return sendMany(request, reply, bulkBlobs(now(), digests));
+    return sendMany(request, reply, bulkBlobs(currentHost(), digests));
   });
   server.post("/.smalti/v1/nodes", async (request, reply) => {
-    const digests = digestsOf(request);
+    const digests = parseDigests(request);
     if (digests === undefined)
-      return refuseCode(reply, "BAD_REQUEST", `digests: up to ${limits.bulkDigestsMax} digests`);
+      return refuseCode(
+        reply,
+        "BAD_REQUEST",
+        `digests must be a list of up to ${limits.bulkDigestsMax} digests`,
+      );
     reply.type("application/octet-stream");
-    return sendMany(request, reply, bulkNodes(now(), digests));
+    return sendMany(request, reply, bulkNodes(currentHost(), digests));
   });
 }
 
-function digestsOf(request: FastifyRequest): readonly Digest[] | undefined {
+function parseDigests(request: FastifyRequest): readonly Digest[] | undefined {
   const { digests } = (request.body ?? {}) as { digests?: unknown };
   if (!Array.isArray(digests) || digests.length > limits.bulkDigestsMax || !digests.every(isDigest))
     return undefined;
@@ -77,18 +85,18 @@ function digestsOf(request: FastifyRequest): readonly Digest[] | undefined {
 }
 
 /** Returns the digests of a blob's chunks, whether the blob is stored or still arriving. */
-async function chunksOf(
+async function findChunkList(
   host: GatewayHost,
   lists: ChunkLists,
   { digest, client }: { readonly digest: Digest; readonly client: string },
 ): Promise<Uint8Array | undefined> {
   const size = host.blobs.size(digest);
-  const known = host.neighbours.chunksOf(digest);
-  if (size === undefined || known !== undefined) return known;
+  const cached = host.neighbours.chunksOf(digest);
+  if (size === undefined || cached !== undefined) return cached;
   return size > limits.blobChunkBytes ? lists.of(host.blobs, { digest, size }, client) : undefined;
 }
 
-/** Yields the stored nodes among `digests`, each once, up to `bulkBytesMax`, at the pace of the client. */
+/** Yields the stored nodes among `digests`, each once, up to `bulkBytesMax`, as fast as the client reads them. */
 function* bulkNodes(host: GatewayHost, digests: readonly Digest[]): Generator<Buffer> {
   let [bytes, parts, partBytes] = [0, [] as Uint8Array[], 0];
   for (const digest of new Set(digests)) {
@@ -109,7 +117,7 @@ function* bulkNodes(host: GatewayHost, digests: readonly Digest[]): Generator<Bu
 async function* bulkBlobs(host: GatewayHost, digests: readonly Digest[]): AsyncGenerator<Buffer> {
   let pending: Uint8Array[] = [];
   let pendingBytes = 0;
-  for await (const { digest, bytes } of host.blobs.readMany(withinBulk(host, digests))) {
+  for await (const { digest, bytes } of host.blobs.readMany(fitBulkLimit(host, digests))) {
     pending.push(bulkHead(digest, bytes.length), bytes);
     pendingBytes += bytes.length;
     if (pendingBytes < limits.blobChunkBytes) continue;
@@ -120,8 +128,8 @@ async function* bulkBlobs(host: GatewayHost, digests: readonly Digest[]): AsyncG
   if (pending.length > 0) yield Buffer.concat(pending);
 }
 
-/** Returns the digests of the blobs that fit one answer. */
-function withinBulk(host: GatewayHost, digests: readonly Digest[]): Digest[] {
+/** Returns the digests of the blobs that fit in one response. */
+function fitBulkLimit(host: GatewayHost, digests: readonly Digest[]): Digest[] {
   let bytes = 0;
   return [...new Set(digests)].filter((digest) => {
     bytes += host.blobs.size(digest) ?? 0;

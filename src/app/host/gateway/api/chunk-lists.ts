@@ -3,30 +3,30 @@ import type { BlobStore } from "../../../../io/ports/index.ts";
 import { ChunkSums } from "../../../client/trees/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
 
-/** Cached lists. Each takes 32 bytes for each chunk. */
-const keptMax = 64;
+/** The number of cached lists. Each takes 32 bytes per chunk. */
+const cachedMax = 64;
 
 /** Computes the SHA-256 of each chunk of a large blob on request, once for all requests that arrive meanwhile. */
 export class ChunkLists {
-  /** Bound: `keptMax` (64) lists, the oldest is dropped; two are computed at once, and others wait (`fair-limiter`). */
+  /** Bound: `cachedMax` (64) lists; the oldest is evicted. */
   readonly #lists = new Map<Digest, Promise<Uint8Array>>();
-  /** Few at once, because each reads a whole blob. */
-  readonly #making = new FairLimiter(2);
+  /** Computes only two lists at a time, because each reads a whole blob. */
+  readonly #limiter = new FairLimiter(2);
 
   of(
     blobs: Pick<BlobStore, "lend">,
     { digest, size }: { readonly digest: Digest; readonly size: number },
     client: string,
   ): Promise<Uint8Array> {
-    const known = this.#lists.get(digest);
-    if (known !== undefined) return known;
-    const list = this.#making.run(client, () =>
+    const cached = this.#lists.get(digest);
+    if (cached !== undefined) return cached;
+    const list = this.#limiter.run(client, () =>
       compute(blobs.lend(digest, { start: 0, end: size })),
     );
     this.#lists.set(digest, list);
     list.catch(() => this.#lists.delete(digest));
     for (const [oldest] of this.#lists) {
-      if (this.#lists.size <= keptMax) break;
+      if (this.#lists.size <= cachedMax) break;
       this.#lists.delete(oldest);
     }
     return list;

@@ -4,7 +4,7 @@ import type { EpochConfiguration } from "../../../../core/committee/index.ts";
 /** A change by administrators. */
 interface ChangeRow {
   readonly id: Digest;
-  /** One line for people. */
+  /** A human-readable summary in one line. */
   readonly change: string;
 }
 
@@ -14,7 +14,7 @@ interface ProposalRow extends ChangeRow {
   readonly record: string;
   readonly signers: readonly PublicKey[];
   readonly missing: number;
-  /** When it expires, POSIX milliseconds in the order's time. */
+  /** When it expires, POSIX milliseconds in order time. */
   readonly untilMs: number;
 }
 
@@ -26,16 +26,16 @@ interface PlannedRow extends ChangeRow {
   readonly impossible?: string | undefined;
 }
 
-/** The present epoch of a host, and what is known of the next one. */
+/** The current epoch of a host, and what is known of the next one. */
 export interface EpochReport {
   readonly version: 1;
   readonly host: string;
   readonly network: Digest;
   readonly configuration: EpochConfiguration;
-  /** When the epoch began, POSIX milliseconds in the order's time, and the size of the log then, in leaves. */
+  /** When the epoch began, POSIX milliseconds in order time, and the size of the transparency log then, in leaves. */
   readonly sinceMs: number;
   readonly sinceSize: number;
-  /** The order's present time, POSIX milliseconds. */
+  /** The current order time, POSIX milliseconds. */
   readonly nowMs: number;
   readonly planned: readonly PlannedRow[];
   readonly proposals: readonly ProposalRow[];
@@ -55,13 +55,13 @@ export interface EpochReport {
   /** Writers that announced keys for the next epoch, and writers that erased their keys of the last one. */
   readonly announced: readonly PublicKey[];
   readonly erased: readonly PublicKey[];
-  /** Why hosts may fail together, one sentence each. */
+  /** Risks of correlated failure, one sentence each. */
   readonly warnings: readonly string[];
 }
 
 /** The protocol versions of a network and of one host. */
 export interface ProtocolStatus {
-  /** The version of the present epoch. */
+  /** The version of the current epoch. */
   readonly version: number;
   /** The newest version that the host's release can execute. */
   readonly supported: number;

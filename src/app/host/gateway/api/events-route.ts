@@ -5,24 +5,24 @@ import { natural } from "../answers.ts";
 import { Waiters } from "../limits/waiters.ts";
 import type { GatewayHost } from "./host-api.ts";
 
-/** After so long without a new height, the host looks for other news, milliseconds. */
-const lookEveryMs = 2000;
-/** Least time between two looks, milliseconds. */
-const leastMs = 200;
-/** Heights that a client gets at most when it comes back. */
+/** After this long without a new height, the host checks for other events, milliseconds. */
+const pollMs = 2000;
+/** Minimum interval between two checks, milliseconds. */
+const minIntervalMs = 200;
+/** The number of missed heights that a client gets at most when it reconnects. */
 const missedMax = 1000;
-/** Looks without news after which the client gets a sign of life: proxies close connections that are silent. */
-const quietLooks = 10;
+/** Checks without an event after which the client gets a heartbeat: proxies close idle connections. */
+const pollsPerHeartbeat = 10;
 
-/** Streams new heights, convictions and epochs, as browsers read them (`EventSource`). */
-export function eventsRoute(server: FastifyInstance, now: () => Host): void {
+/** Streams new heights, convictions and epochs as server-sent events (`EventSource`). */
+export function eventsRoute(server: FastifyInstance, currentHost: () => Host): void {
   const waiters = new Waiters();
   server.get("/.smalti/v1/events", (request, reply) => {
     const stop = new AbortController();
-    // A stream ends if another one needs its place. Its client comes back by itself.
-    const leave = waiters.enter(request.ip, () => stop.abort());
+    // A stream ends if another one needs its slot. Its client reconnects automatically.
+    const release = waiters.enter(request.ip, () => stop.abort());
     reply.raw.on("close", () => {
-      leave();
+      release();
       stop.abort();
     });
     const { after } = request.query as { after?: string };
@@ -30,59 +30,59 @@ export function eventsRoute(server: FastifyInstance, now: () => Host): void {
     return reply
       .header("cache-control", "no-store")
       .type("text/event-stream")
-      .send(Readable.from(eventsOf(now, last, stop.signal), { objectMode: false }));
+      .send(Readable.from(streamEvents(currentHost, last, stop.signal), { objectMode: false }));
   });
 }
 
 type Host = Pick<GatewayHost, "archive" | "network" | "servedHeight" | "evidence" | "nextHead">;
 
-/** What a client was told so far. */
-interface Told {
+/** What a client has been sent so far. */
+interface StreamCursor {
   height: number;
   epoch: number | undefined;
   readonly convictions: Set<string>;
 }
 
 /**
- * Yields an event for each height after `last`, or for the newest one without it. A stream begins with the present epoch
- * and the hosts that are convicted, so a client that comes back misses none.
+ * Yields an event for each height after `last`, or for the newest height if `last` is undefined. A stream begins with
+ * the current epoch and the convicted hosts, so a client that reconnects misses nothing.
  */
-async function* eventsOf(
-  now: () => Host,
+async function* streamEvents(
+  currentHost: () => Host,
   last: number | undefined,
   signal: AbortSignal,
 ): AsyncGenerator<string> {
-  const { servedHeight } = now();
+  const { servedHeight } = currentHost();
   const height = Math.max(last ?? servedHeight - 1, servedHeight - missedMax);
-  const told: Told = { height, epoch: undefined, convictions: new Set() };
-  for (let quiet = 1; !signal.aborted; quiet++) {
-    for (const news of newsAt(now(), told)) {
-      quiet = 0;
-      yield news;
+  const cursor: StreamCursor = { height, epoch: undefined, convictions: new Set() };
+  for (let idlePolls = 1; !signal.aborted; idlePolls++) {
+    for (const event of newEvents(currentHost(), cursor)) {
+      idlePolls = 0;
+      yield event;
       if (signal.aborted) return;
     }
-    if (quiet % quietLooks === 0) yield ":\n\n";
-    const news = now().nextHead(told.height, { ms: lookEveryMs, signal });
-    // At the end of an epoch, the host says at once that there is nothing new.
-    await Promise.all([news, sleep(leastMs)]);
+    if (idlePolls % pollsPerHeartbeat === 0) yield ":\n\n";
+    const nextHead = currentHost().nextHead(cursor.height, { ms: pollMs, signal });
+    // At the end of an epoch `nextHead` resolves immediately, so the sleep prevents a busy loop.
+    await Promise.all([nextHead, sleep(minIntervalMs)]);
   }
 }
 
-/** Yields what the client does not know yet. */
-function* newsAt(host: Host, told: Told): Generator<string> {
-  if (host.network.epoch !== told.epoch) {
-    told.epoch = host.network.epoch;
-    yield eventText("epoch", { epoch: told.epoch });
+/** Yields the events that the client has not been sent yet. */
+function* newEvents(host: Host, cursor: StreamCursor): Generator<string> {
+  if (host.network.epoch !== cursor.epoch) {
+    cursor.epoch = host.network.epoch;
+    yield eventText("epoch", { epoch: cursor.epoch });
   }
   for (const { key, evidence } of host.evidence.convicted()) {
-    if (told.convictions.has(evidence)) continue;
-    told.convictions.add(evidence);
+    if (cursor.convictions.has(evidence)) continue;
+    cursor.convictions.add(evidence);
     yield eventText("conviction", { key, evidence });
   }
-  // After a refounding, the network goes on from an earlier height.
-  told.height = Math.min(told.height, host.servedHeight);
-  while (told.height < host.servedHeight) {
-    const height = ++told.height;
+  // After a refounding, the network continues from an earlier height.
+  cursor.height = Math.min(cursor.height, host.servedHeight);
+  while (cursor.height < host.servedHeight) {
+    const height = ++cursor.height;
     const { tsMs, tree } = host.archive.height(height) ?? {};
     if (tsMs !== undefined) yield `id: ${height}\n${eventText("height", { height, tsMs, tree })}`;
   }

@@ -16,7 +16,7 @@ export interface HostStatus {
   readonly nodeKey: string;
   readonly group: string;
   readonly epoch: number;
-  /** Newest certified height whose content is all stored here. */
+  /** Newest certified height whose content is all stored on this host. */
   readonly height: number;
   /** Root of the certified log, base64. */
   readonly root: string;
@@ -26,7 +26,7 @@ export interface HostStatus {
   readonly messages: number;
   readonly pendingUpdates: number;
   readonly round: number | undefined;
-  /** Present view of an algorithm with a primary, which is writer `view mod n`. */
+  /** Current view of an algorithm with a primary, which is writer `view mod n`. */
   readonly view: number | undefined;
   readonly peers: readonly string[];
   readonly isSigning: boolean | undefined;
@@ -36,23 +36,26 @@ export interface HostStatus {
   readonly note: string | undefined;
   readonly upstream: string | undefined;
   readonly version: string;
-  /** What the committee of the epoch tolerates: of `n` writers, `f` may lie, and `c` more may crash. */
+  /** What the committee of the epoch tolerates: of `n` writers, `f` may be Byzantine, and `c` more may crash. */
   readonly faults?: FaultBudget;
   /** Releases before 0.3.0 report none: they support version 1 only. */
   readonly protocol?: ProtocolStatus;
 }
 
-/** Where a client's numbered record is in the order. `record` names it; `undefined` if its batch was dropped here. */
+/**
+ * The position of a client's numbered record in the total order. `record` is its ID; `undefined` if this host has
+ * pruned its batch.
+ */
 export interface AppendedRecord {
   readonly index: number;
   readonly count: number;
   readonly record: Digest | undefined;
 }
 
-/** Asks a host to prove that it stores some content. */
+/** Challenges a host to prove that it stores some content. */
 export interface PossessionQuestion {
   readonly nonce: Digest;
-  /** First byte, and the one after the last. Without it, the question is about the whole content. */
+  /** First byte, and the one after the last. Without it, the challenge covers the whole content. */
   readonly part?: readonly [start: number, end: number] | undefined;
   /** Where the file is, tree first. */
   readonly at?: { readonly height: number; readonly path: string } | undefined;
@@ -66,14 +69,14 @@ export interface RegisterReport {
   /** Number of the last write, and the key that made it. */
   readonly n: number;
   readonly by: PublicKey | undefined;
-  /** The signed answers of a quorum, in base64. */
+  /** The signed responses of a quorum, in base64. */
   readonly reading: string;
 }
 
 /** Progress of a follower. */
 export interface FollowedSoFar {
   readonly commit: number;
-  /** Leaves of the follower's newest certified checkpoint, and when a quorum last vouched for it, in POSIX seconds. */
+  /** Leaves of the follower's newest certified checkpoint, and when a quorum last confirmed it, in POSIX seconds. */
   readonly size: number;
   readonly leaseS: number;
   /** Group that it follows. `undefined` stands for the group of this host. */
@@ -93,9 +96,9 @@ export interface NeighbourReport {
   readonly url: string | null;
   /** The other writers of its epoch. Every host knows them, whether it follows them or not. */
   readonly writers: readonly string[];
-  /** Hosts that it follows. The first one sends it all news, the others only announce them. */
+  /** Hosts that it follows. The first one sends it all new commits; the others only announce them. */
   readonly follows: readonly string[];
-  /** Number of its followers, and of its places for them. */
+  /** Number of its followers, and of its follower slots. */
   readonly followers: number;
   readonly places: number;
   readonly neighbours: readonly {
@@ -104,7 +107,7 @@ export interface NeighbourReport {
     /** Newest height that it served at the time `saidS`. */
     readonly height: number;
     readonly saidS: number;
-    /** Whether it answered at that URL. */
+    /** Whether it responded at that URL. */
     readonly isMet: boolean;
     readonly labels: Readonly<Partial<Record<string, string>>>;
   }[];
@@ -118,7 +121,10 @@ export interface WitnessReport {
 
 /** Progress of an update that is accepted and not finished. */
 export interface PendingReport {
-  /** Writers that said in the order that they hold the whole update, and saw it at its source if it has one. */
+  /**
+   * Writers whose ordered availability vote says that they store the whole update, and saw it at its source if it has
+   * one.
+   */
   readonly heldBy: readonly string[];
   readonly witness?: WitnessReport;
   /** Number of publishers that must still sign the update. */
@@ -141,7 +147,7 @@ export interface UnapprovedRow {
 export interface FilePlace {
   readonly path: string;
   readonly size: number;
-  /** First and last height with these bytes there. Null if the newest height has them. */
+  /** First and last height at which the path had this content. `until` is null if it still has it. */
   readonly from: number;
   readonly until: number | null;
 }
@@ -166,13 +172,18 @@ export interface GatewayHost extends TreeHost {
   };
   readonly mirrors: {
     rows(): readonly MirrorRow[];
-    /** Asks the writers for their heights, if nobody did so lately. */
+    /** Requests the writers' heights, unless that was done recently. */
     ask(): Promise<void>;
   };
   readonly neighbours: {
-    /** Whether the follower with this name has a place, or gets one now. `origin` is where its requests come from. */
+    /**
+     * Whether the follower with this name has a follower slot, or gets one now. `origin` is where its requests come
+     * from.
+     */
     takes(name: string, origin: string): boolean;
-    /** Returns the SHA-256 of each chunk of a blob that is still arriving, or of a stored one if they are at hand. */
+    /**
+     * Returns the SHA-256 of each chunk of a blob that is still arriving, or of a stored one if that list is cached.
+     */
     chunksOf(digest: Digest): Uint8Array | undefined;
     report(): NeighbourReport;
   };
@@ -180,21 +191,23 @@ export interface GatewayHost extends TreeHost {
   readonly appendBy: "loopback" | "anybody" | "nobody";
   /** The newest certified checkpoint. */
   readonly head: CertifiedHead | undefined;
-  /** The newest certified checkpoint whose content is all stored here. Clients see it as the newest. */
+  /** The newest certified checkpoint whose content is all stored locally. Clients see it as the newest. */
   readonly served: CertifiedHead | undefined;
   readonly policy: Policy;
-  /** The newest checkpoint that the log's own key signed, as a note; `undefined` if it has none. */
+  /** The newest checkpoint that the transparency log's own key signed, as a note; `undefined` if it has no key. */
   readonly signedCheckpoint: () => string | undefined;
   status(): HostStatus;
   /** Returns the progress of an update that is accepted and neither published nor refused. */
   pending(id: Digest): PendingReport | undefined;
   /**
-   * Returns the encoded commits after `after`, and the newest checkpoint if it is longer or has a later lease. Waits
-   * for such news. Faults: OTHER_GROUP or OTHER_EPOCH if the follower's group or epoch has ended, HISTORY_GONE if the
-   * commits are not kept here.
+   * Returns the encoded commits after `after`, and the newest checkpoint if it is longer or has a later lease.
+   * Long-polls until there is either. Faults: OTHER_GROUP or OTHER_EPOCH if the follower's group or epoch has ended,
+   * HISTORY_GONE if this host does not keep the commits.
    */
   follow(after: FollowedSoFar, wait: Wait): Promise<Result<Uint8Array>>;
-  /** Returns the commits after one with the votes behind them, but without payload. Faults: HISTORY_GONE, NOT_FOUND. */
+  /**
+   * Returns the commits after `after` with the votes behind them, but without payload. Faults: HISTORY_GONE, NOT_FOUND.
+   */
   outline(after: number): Promise<Result<Uint8Array>>;
   /** Resolves when an update's outcome is certified, others must still sign the update, or the wait is over. */
   settled(id: Digest, wait: Wait): Promise<void>;
@@ -211,7 +224,7 @@ export interface GatewayHost extends TreeHost {
   appended(client: PublicKey, sequence: number): Promise<AppendedRecord | undefined>;
   /**
    * Streams accepted application messages from an index on, batch by batch, then live. Fault: HISTORY_GONE if the first
-   * of them is not stored here, nor being fetched.
+   * of them is neither stored locally nor being fetched.
    */
   tail(
     from: number,

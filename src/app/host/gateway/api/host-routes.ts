@@ -8,50 +8,51 @@ import { Waiters } from "../limits/waiters.ts";
 import type { FollowedSoFar, GatewayHost } from "./host-api.ts";
 import { receiptOf } from "./receipt.ts";
 
-/** Serves the genesis, the status and the news of a host, and the outcome of updates. */
-export function hostRoutes(server: FastifyInstance, now: () => GatewayHost): void {
+/** Serves the genesis, the status, the head and the commits of a host, and the outcome of updates. */
+export function hostRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/genesis.json", (_, reply) =>
-    reply.type("application/json").send(now().genesisText),
+    reply.type("application/json").send(currentHost().genesisText),
   );
   server.get("/.smalti/status.json", (_, reply) =>
-    reply.header("cache-control", "no-store").send(now().status()),
+    reply.header("cache-control", "no-store").send(currentHost().status()),
   );
-  headRoute(server, now);
-  followRoute(server, now);
-  historyRoutes(server, now);
+  headRoute(server, currentHost);
+  followRoute(server, currentHost);
+  historyRoutes(server, currentHost);
   const waiters = new Waiters();
   server.get("/.smalti/v1/updates/:id", async (request, reply) => {
     const { id } = request.params as { id: string };
-    if (!isDigest(id)) return refuseCode(reply, "BAD_REQUEST", "an update's id is 64 hex digits");
+    if (!isDigest(id))
+      return refuseCode(reply, "BAD_REQUEST", "an update ID must be 64 hex digits");
     return waiters.run(request, reply, async (wait) => {
-      await now().settled(id, wait);
+      await currentHost().settled(id, wait);
       if (wait.ms > 0) await nextTurn(request);
-      return reply.header("cache-control", "no-store").send(receiptOf(now(), id));
+      return reply.header("cache-control", "no-store").send(receiptOf(currentHost(), id));
     });
   });
 }
 
-function headRoute(server: FastifyInstance, now: () => GatewayHost): void {
+function headRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   const waiters = new Waiters();
   server.get("/.smalti/head", async (request, reply) => {
     const query = request.query as { height?: string; after?: string };
     return waiters.run(request, reply, async (wait) => {
       const after = natural(query.after);
       if (after !== undefined) {
-        await now().nextHead(after, wait);
+        await currentHost().nextHead(after, wait);
         await nextTurn(request);
       }
       const height = natural(query.height);
-      const proof = headProof(now(), height);
+      const proof = headProof(currentHost(), height);
       if (proof === undefined)
         return refuseCode(
           reply,
           "NOT_FOUND",
           height === undefined
             ? "nothing has been published yet, as far as this host knows"
-            : `height ${height} is not served here`,
+            : `this host does not serve height ${height}`,
         );
-      const { evidence } = now();
+      const { evidence } = currentHost();
       return reply
         .header("cache-control", "no-store")
         .send({ ...proof, host: evidence.key, convicted: evidence.convicted() });
@@ -67,7 +68,7 @@ function headProof(host: GatewayHost, height: number | undefined): HeadProof | u
   return height > servedHeight ? undefined : archive.proof(height, head);
 }
 
-function followRoute(server: FastifyInstance, now: () => GatewayHost): void {
+function followRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   const waiters = new Waiters();
   const outlines = new FairLimiter(1);
   server.get("/.smalti/v1/commits", async (request, reply) => {
@@ -76,23 +77,36 @@ function followRoute(server: FastifyInstance, now: () => GatewayHost): void {
     const leaseS = query["lease"] === undefined ? Number.MAX_SAFE_INTEGER : natural(query["lease"]);
     if (commit === undefined || size === undefined || leaseS === undefined)
       return refuseCode(reply, "BAD_REQUEST", "after, size and lease must be numbers");
-    const { by, tell } = query;
-    if (tell === "headers")
-      return sendBytes(reply, await runFairly(request, outlines, () => now().outline(commit)));
+    const { by: followerName, tell: mode } = query;
+    if (mode === "headers")
+      return sendBytes(
+        reply,
+        await runFairly(request, outlines, () => currentHost().outline(commit)),
+      );
     const client = clientOf(request);
-    if (by !== undefined && !now().neighbours.takes(by.slice(0, 64), client))
-      return refuseCode(reply, "NO_PLACE", "no place for another follower; follow another host");
-    const isLazy = tell === "progress";
+    if (
+      followerName !== undefined &&
+      !currentHost().neighbours.takes(followerName.slice(0, 64), client)
+    )
+      return refuseCode(
+        reply,
+        "NO_PLACE",
+        "this host has no free follower slot; follow another host",
+      );
+    const isLazy = mode === "progress";
     return waiters.run(request, reply, async (wait) => {
       return sendBytes(
         reply,
-        await now().follow({ commit, size, leaseS, isLazy, client, ...stageIn(query) }, wait),
+        await currentHost().follow(
+          { commit, size, leaseS, isLazy, client, ...parseEpochPosition(query) },
+          wait,
+        ),
       );
     });
   });
 }
 
-function stageIn({
+function parseEpochPosition({
   group,
   epoch,
   known,
@@ -101,44 +115,44 @@ function stageIn({
   return { group: isGroup ? group : undefined, epoch: natural(epoch), known: natural(known) };
 }
 
-/** Heights that one request may examine. The answer says where to continue. */
-const heightsLookedAtMax = 10_000;
+/** The number of heights that one request may scan. The response says where to continue. */
+const heightsScannedMax = 10_000;
 
 /** Returns the newest heights below `below`, of one tree or of all. There may be more below `next`. */
 function heightsBelow(
   host: GatewayHost,
   below: number,
-  { tree, most }: { readonly tree: string | undefined; readonly most: number },
+  { tree, limit }: { readonly tree: string | undefined; readonly limit: number },
 ): { readonly heights: readonly object[]; readonly next?: number } {
   const heights: object[] = [];
-  let looked = 0;
+  let scanned = 0;
   for (const record of host.archive.heights(below)) {
-    if (heights.length >= most || looked++ >= heightsLookedAtMax)
+    if (heights.length >= limit || scanned++ >= heightsScannedMax)
       return { heights, next: record.height + 1 };
     if (tree !== undefined && record.tree !== tree) continue;
-    const { height, tsMs, tree: of, by, changesBytes } = record;
-    heights.push({ height, tsMs, tree: of, update: by, changesBytes });
+    const { height, tsMs, tree: treeName, by: update, changesBytes } = record;
+    heights.push({ height, tsMs, tree: treeName, update, changesBytes });
   }
   return { heights };
 }
 
-function historyRoutes(server: FastifyInstance, now: () => GatewayHost): void {
+function historyRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/v1/heights", (request, reply) => {
     const query = request.query as { tree?: string; below?: string; limit?: string };
-    const most = Math.min(natural(query.limit) ?? 50, 1000);
-    const below = natural(query.below) ?? now().servedHeight + 1;
-    const found = heightsBelow(now(), below, { tree: query.tree, most });
-    return reply.header("cache-control", "no-store").send(found);
+    const limit = Math.min(natural(query.limit) ?? 50, 1000);
+    const below = natural(query.below) ?? currentHost().servedHeight + 1;
+    const page = heightsBelow(currentHost(), below, { tree: query.tree, limit });
+    return reply.header("cache-control", "no-store").send(page);
   });
   server.get("/.smalti/v1/height-at", async (request, reply) => {
     const tsMs = natural((request.query as { ms?: string }).ms);
     if (tsMs === undefined)
       return refuseCode(reply, "BAD_REQUEST", "ms must be a time in POSIX milliseconds");
-    const height = await now().heightAt(tsMs);
+    const height = await currentHost().heightAt(tsMs);
     return reply.header("cache-control", "no-store").send({ height });
   });
   server.get("/.smalti/v1/policy", (_, reply) => {
-    const { version, administrators, publishers } = now().policy;
+    const { version, administrators, publishers } = currentHost().policy;
     return reply.header("cache-control", "no-store").send({ version, administrators, publishers });
   });
 }

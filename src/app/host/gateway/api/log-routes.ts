@@ -10,39 +10,40 @@ import type { GatewayHost } from "./host-api.ts";
 const tileWidth = 256;
 const immutable = "public, max-age=31536000, immutable";
 
-/** Serves the log as files (C2SP tlog-tiles), and proofs that can be verified elsewhere. */
-export function logRoutes(server: FastifyInstance, now: () => GatewayHost): void {
+/** Serves the transparency log as files (C2SP tlog-tiles), and proofs that can be verified offline. */
+export function logRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/checkpoint", (_, reply) => {
-    const { head } = now();
-    if (head === undefined) return refuseCode(reply, "NOT_FOUND", "nothing is certified yet");
+    const { head } = currentHost();
+    if (head === undefined) return refuseCode(reply, "NOT_FOUND", "no checkpoint is certified yet");
     return sendNote(reply, head.note, "max-age=5");
   });
   server.get("/.smalti/checkpoint/:size", (request, reply) => {
     const size = natural((request.params as { size: string }).size);
-    const note = size === undefined ? undefined : now().archive.checkpoint(size);
+    const note = size === undefined ? undefined : currentHost().archive.checkpoint(size);
     if (note === undefined)
-      return refuseCode(reply, "NOT_FOUND", "no checkpoint of that size is here");
+      return refuseCode(reply, "NOT_FOUND", "this host has no checkpoint of that size");
     return sendNote(reply, note, immutable);
   });
-  // The same log as other programs want it: with a signature of its own key.
+  // The same log for standard transparency-log tools, which expect a signature by the log's own key.
   server.get("/.smalti/log/checkpoint", (_, reply) => {
-    const note = now().signedCheckpoint();
+    const note = currentHost().signedCheckpoint();
     if (note !== undefined) return sendNote(reply, note, "max-age=5");
-    const detail = "the log has no key of its own; make one with: smalti key sign NAME --log";
+    const detail = "the log has no key of its own; create one with: smalti key sign NAME --log";
     return refuseCode(reply, "NOT_FOUND", detail);
   });
-  for (const place of ["/.smalti/tile/*", "/.smalti/log/tile/*"]) tileRoute(server, place, now);
-  proofRoutes(server, now);
+  for (const route of ["/.smalti/tile/*", "/.smalti/log/tile/*"])
+    tileRoute(server, route, currentHost);
+  proofRoutes(server, currentHost);
 }
 
-function tileRoute(server: FastifyInstance, place: string, now: () => GatewayHost): void {
-  server.get(place, (request, reply) => {
-    const tile = tileAt((request.params as { "*": string })["*"]);
+function tileRoute(server: FastifyInstance, route: string, currentHost: () => GatewayHost): void {
+  server.get(route, (request, reply) => {
+    const tile = parseTilePath((request.params as { "*": string })["*"]);
     if (tile === undefined)
       return refuseCode(reply, "BAD_REQUEST", "a tile is LEVEL/INDEX[.p/WIDTH] (C2SP tlog-tiles)");
-    const bytes = tileOf(now(), tile);
+    const bytes = readTile(currentHost(), tile);
     if (bytes === undefined)
-      return refuseCode(reply, "NOT_FOUND", "the certified log does not reach that far");
+      return refuseCode(reply, "NOT_FOUND", "that tile is beyond the end of the certified log");
     return reply
       .header("cache-control", immutable)
       .type("application/octet-stream")
@@ -63,7 +64,7 @@ interface Tile {
 const tilePath = /^(entries|\d|[1-5]\d|6[0-3])\/((?:x\d{3}\/){0,4}\d{3})(?:\.p\/([1-9]\d{0,2}))?$/;
 
 /** Parses the path of a tile. The index `x001/x234/067` is 1 234 067. */
-function tileAt(path: string): Tile | undefined {
+function parseTilePath(path: string): Tile | undefined {
   const [, level, index = "", width = String(tileWidth)] = tilePath.exec(path) ?? [];
   if (level === undefined) return undefined;
   // The path of a full tile has no width. Partial ones have 1…255 (C2SP tlog-tiles).
@@ -77,32 +78,33 @@ function tileAt(path: string): Tile | undefined {
   };
 }
 
-function tileOf(host: GatewayHost, { level, index, width }: Tile): Uint8Array[] | undefined {
+function readTile(host: GatewayHost, { level, index, width }: Tile): Uint8Array[] | undefined {
   const size = host.head?.due.size ?? 0;
   const first = index * tileWidth;
   const complete = Math.floor(size / tileWidth ** (level === "entries" ? 0 : level));
   if (first + width > complete) return undefined;
-  const places = Array.from({ length: width }, (_, i) => first + i);
-  if (level !== "entries") return places.map((place) => host.archive.hashes(8 * level, place));
-  return places.flatMap((place) => {
-    const leaf = host.archive.leaf(place) ?? new Uint8Array(0);
+  const positions = Array.from({ length: width }, (_, i) => first + i);
+  if (level !== "entries")
+    return positions.map((position) => host.archive.hashes(8 * level, position));
+  return positions.flatMap((position) => {
+    const leaf = host.archive.leaf(position) ?? new Uint8Array(0);
     return [bigEndian(leaf.length, 2), leaf];
   });
 }
 
-function proofRoutes(server: FastifyInstance, now: () => GatewayHost): void {
+function proofRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/proof/:height/*", (request, reply) => {
     const { height: text, "*": path } = request.params as { height: string; "*": string };
     const height = natural(text);
     const names = parseTreePath(path.replace(/\/$/, ""));
     if (!names.ok) return refuseCode(reply, names.error.code, names.error.detail);
-    const { head, served, servedHeight, archive } = now();
+    const { head, served, servedHeight, archive } = currentHost();
     const name = names.value.join("/");
-    const isThere = height !== undefined && height <= servedHeight && head !== undefined;
+    const isServed = height !== undefined && height <= servedHeight && head !== undefined;
     const newest = text === "latest" && served ? archive.newestPathProof(name, served) : undefined;
-    const proof = isThere ? archive.pathProof(height, name, head) : newest;
+    const proof = isServed ? archive.pathProof(height, name, head) : newest;
     if (proof === undefined)
-      return refuseCode(reply, "NOT_FOUND", `height ${text} is not served here`);
+      return refuseCode(reply, "NOT_FOUND", `this host does not serve height ${text}`);
     return reply
       .header("cache-control", "no-cache")
       .type("text/plain; charset=utf-8")
@@ -111,17 +113,21 @@ function proofRoutes(server: FastifyInstance, now: () => GatewayHost): void {
   server.get("/.smalti/consistency/:from", (request, reply) => {
     const query = request.query as { to?: string };
     const from = natural((request.params as { from: string }).from);
-    const { head, archive } = now();
+    const { head, archive } = currentHost();
     const to = query.to === undefined ? head?.due.size : natural(query.to);
     if (from === undefined || to === undefined || from === 0 || from > to)
       return refuseCode(
         reply,
         "BAD_REQUEST",
-        "a proof needs two sizes: the first above 0, the second no smaller",
+        "a consistency proof needs two sizes: the first above 0, the second no smaller",
       );
     const [older, newer] = [archive.checkpoint(from), archive.checkpoint(to)];
     if (older === undefined || newer === undefined)
-      return refuseCode(reply, "NOT_FOUND", "no certified checkpoints of these sizes are here");
+      return refuseCode(
+        reply,
+        "NOT_FOUND",
+        "this host has no certified checkpoints of these sizes",
+      );
     const hashes = consistencyProof(from, to, archive.hashes);
     return reply
       .header("cache-control", "no-cache")

@@ -9,16 +9,19 @@ export interface FilePieces {
   readonly sha256: readonly string[];
 }
 
-/** Largest file whose pieces are computed, in bytes. Anybody may ask, and the first request reads all of it. */
-const piecedBytesMax = 1024 * limits.blobChunkBytes;
+/**
+ * Largest file whose pieces are computed, in bytes. Any client may request them, and the first request reads the whole
+ * file.
+ */
+const fileBytesMax = 1024 * limits.blobChunkBytes;
 
-/** Returns the pieces of files, so that clients can replace a damaged part from another mirror. */
+/** Computes the piece hashes for metalinks, so that clients can replace a damaged part from another mirror. */
 export class Pieces {
   readonly #lists = new ChunkLists();
 
   /**
    * Returns the digest of a small file, or those of a large file's chunks. `undefined` if they are unknown: the content
-   * is not stored here, the file is too large, or its leaf commits to other chunks.
+   * is not stored locally, the file is too large, or its leaf commits to other chunks.
    */
   async of(
     blobs: TreeHost["blobs"],
@@ -27,7 +30,7 @@ export class Pieces {
   ): Promise<FilePieces | undefined> {
     if (size === 0) return undefined;
     if (size <= limits.blobChunkBytes) return { length: size, sha256: [digest] };
-    if (chunks === undefined || size > piecedBytesMax || !blobs.has(digest)) return undefined;
+    if (chunks === undefined || size > fileBytesMax || !blobs.has(digest)) return undefined;
     const list = await this.#lists.of(blobs, { digest, size }, client).catch(() => undefined);
     if (list === undefined || chunksDigest(list) !== chunks) return undefined;
     const count = list.length / 32;

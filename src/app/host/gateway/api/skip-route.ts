@@ -6,11 +6,12 @@ import { natural, refuseCode } from "../answers.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** Lists the parts of batches that execution skipped, each with its inclusion proof under the newest checkpoint. */
-export function skipRoute(server: FastifyInstance, now: () => GatewayHost): void {
+export function skipRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/v1/skips", (request, reply) => {
     const from = natural((request.query as { from?: string }).from ?? "0");
-    if (from === undefined) return refuseCode(reply, "BAD_REQUEST", "from is an index of the log");
-    const { archive, head } = now();
+    if (from === undefined)
+      return refuseCode(reply, "BAD_REQUEST", "from must be an index in the log");
+    const { archive, head } = currentHost();
     const size = head?.due.size ?? 0;
     const skips = archive
       .skips({ from, to: size, limit: skipsPerPage })

@@ -9,25 +9,25 @@ import {
 } from "../../../../core/accountability/index.ts";
 import { type Digest, toBase64 } from "../../../../core/base/index.ts";
 
-interface Asked {
+interface SignatureRequest {
   readonly label: string;
   readonly nonce: string;
 }
 
 /**
- * Returns the label and the nonce of the signature that the client asks for (RFC 9421 §5.1). It gets a receipt,
- * whatever else it would accept.
+ * Returns the label and the nonce of the signature that the client requests (RFC 9421 §5.1). The client always gets a
+ * receipt, whichever components it listed.
  */
-function askedOf(request: FastifyRequest): Asked | undefined {
+function parseAcceptSignature(request: FastifyRequest): SignatureRequest | undefined {
   const header = request.headers["accept-signature"];
   if (typeof header !== "string") return undefined;
-  let wanted: Map<string, Item | InnerList>;
+  let dictionary: Map<string, Item | InnerList>;
   try {
-    wanted = parseDictionary(header);
+    dictionary = parseDictionary(header);
   } catch {
     return undefined;
   }
-  for (const [label, [, parameters]] of wanted) {
+  for (const [label, [, parameters]] of dictionary) {
     const nonce = parameters.get("nonce") ?? "";
     return typeof nonce === "string" && isNonce(nonce) ? { label, nonce } : undefined;
   }
@@ -35,8 +35,8 @@ function askedOf(request: FastifyRequest): Asked | undefined {
 }
 
 /**
- * Signs the answer to a request for a file, if the client asked for that: method, path, status, digest of the whole
- * file, height and network (RFC 9421, RFC 9530). Callers sign only for files at the requested path itself, at the
+ * Signs the response to a request for a file, if the client requested a signature: method, path, status, digest of the
+ * whole file, height and network (RFC 9421, RFC 9530). Callers sign only for files at the requested path itself, at the
  * newest height.
  */
 export async function signAnswer(
@@ -47,25 +47,25 @@ export async function signAnswer(
     readonly request: FastifyRequest;
     readonly reply: FastifyReply;
   },
-  answer: {
+  response: {
     readonly status: number;
     readonly height: number;
     readonly content: Digest | undefined;
   },
 ): Promise<void> {
-  const { by, request, reply } = exchange;
-  const asked = askedOf(request);
+  const { by: signer, request, reply } = exchange;
+  const requested = parseAcceptSignature(request);
   const [path = ""] = (request.raw.url ?? "").split("?");
-  if (asked === undefined || filePathOf(path) === undefined) return;
-  const { content, status, height } = answer;
-  const { claim, signature } = await by.receipt({
+  if (requested === undefined || filePathOf(path) === undefined) return;
+  const { content, status, height } = response;
+  const { claim, signature } = await signer.receipt({
     method: request.method === "HEAD" ? "HEAD" : "GET",
     path,
     status,
     height,
     content,
     createdS: Math.floor(Date.now() / 1000),
-    nonce: asked.nonce,
+    nonce: requested.nonce,
   });
   if (claim.content !== undefined)
     reply.header(
@@ -75,6 +75,6 @@ export async function signAnswer(
   reply
     .header("smalti-network", claim.group)
     .header("smalti-height", String(height))
-    .header("signature-input", `${asked.label}=${signatureParams(claim)}`)
-    .header("signature", `${asked.label}=:${toBase64(signature)}:`);
+    .header("signature-input", `${requested.label}=${signatureParams(claim)}`)
+    .header("signature", `${requested.label}=:${toBase64(signature)}:`);
 }

@@ -10,24 +10,27 @@ import { baseOf } from "../references.ts";
 import { isFresh } from "./preconditions.ts";
 import type { TreeHost } from "./tree-host.ts";
 
-/** Files rewritten for some clients: the URLs in them must point to the server that the client asked. */
+/**
+ * Files that are rewritten for some clients, because the URLs in them must point to the server that the client used. A
+ * packument is npm's document of a package's versions.
+ */
 export type View = "packument" | "cargo-config";
 
-const viewedBytesMax = 64 * 1024 * 1024;
+const rewriteBytesMax = 64 * 1024 * 1024;
 
 /** Media types by which npm and similar clients request a package. */
 const packumentTypes = ["application/vnd.npm.install-v1+json", "application/json"];
 
 /**
- * Returns the view in which a file is served, or `undefined` if it is served as stored. `type` is the media type that
- * was negotiated for a directory.
+ * Returns how a file is rewritten, or `undefined` if it is served as stored. `type` is the media type that was
+ * negotiated for a directory.
  */
 export function viewOf(names: readonly string[], type: string | undefined): View | undefined {
   if (type !== undefined && packumentTypes.includes(type)) return "packument";
   return names.at(-1) === "config.json" ? "cargo-config" : undefined;
 }
 
-/** A file that is served in a view. */
+/** A file that is rewritten before it is served. */
 export interface Viewed {
   readonly view: View;
   readonly digest: Digest;
@@ -44,37 +47,37 @@ export interface Viewed {
  */
 export async function sendView(
   { host, request, reply }: { host: TreeHost; request: FastifyRequest; reply: FastifyReply },
-  viewed: Viewed,
+  file: Viewed,
 ): Promise<boolean> {
   const base = baseOf(host, request);
   // Clients that verify need the stored file, so only Cargo itself gets the rewritten `config.json`.
-  const isAsked =
-    viewed.view === "packument" || /^cargo\b/.test(request.headers["user-agent"] ?? "");
+  const isApplicable =
+    file.view === "packument" || /^cargo\b/.test(request.headers["user-agent"] ?? "");
   if (
-    !isAsked ||
+    !isApplicable ||
     base === undefined ||
-    viewed.size > viewedBytesMax ||
-    !host.blobs.has(viewed.digest)
+    file.size > rewriteBytesMax ||
+    !host.blobs.has(file.digest)
   )
     return false;
   const read = async (): Promise<string | undefined> => {
     try {
-      const pieces = host.blobs.stream(viewed.digest, 0, viewed.size);
-      return (await readAll(pieces, viewed.size, base)).toString();
+      const pieces = host.blobs.stream(file.digest, 0, file.size);
+      return (await readAll(pieces, file.size, base)).toString();
     } catch {
-      // The caller then sends the stored file and answers with the read error.
+      // The caller then tries to send the stored file, and reports the read error.
       return undefined;
     }
   };
-  const directory = `${base}${viewed.directory}`;
+  const directory = `${base}${file.directory}`;
   const text =
-    viewed.view === "packument"
-      ? await packuments.fill(viewed, directory, {
+    file.view === "packument"
+      ? await packuments.fill(file, directory, {
           directories: host.archive.directories,
           read,
           request,
         })
-      : await cargoConfig(viewed, directory, read);
+      : await rewriteCargoConfig(file, directory, read);
   if (text === undefined) return false;
   const bytes = Buffer.from(text);
   const digest = sha256(bytes);
@@ -93,8 +96,8 @@ export async function sendView(
 
 /** Stands for the URL of the directory in a template. It is random, so no stored file contains it. */
 const placeholder = `smalti-${randomBytes(16).toString("hex")}`;
-/** Characters of all cached templates. */
-const keptMax = 64 * 1024 * 1024;
+/** Limit on the characters of all cached templates. */
+const cachedLengthMax = 64 * 1024 * 1024;
 /** Overhead of a cached template, in characters. */
 const entryLength = 1024;
 
@@ -111,50 +114,50 @@ interface Source {
  */
 class Packuments {
   /**
-   * `undefined` for a file that is no packument. Bound: `keptMax` (64 Mi characters) of finished packuments, then
-   * cleared; one unfinished one per waiting request.
+   * `undefined` for a file that is not a packument. Bound: cleared when the finished templates exceed `cachedLengthMax`
+   * (64 Mi characters); one unfinished template per waiting request.
    */
-  readonly #kept = new Map<string, Promise<string | undefined>>();
+  readonly #templates = new Map<string, Promise<string | undefined>>();
   /** One at a time, because parsing takes many times the memory of the file. */
-  readonly #making = new FairLimiter(1);
+  readonly #limiter = new FairLimiter(1);
   #length = 0;
 
-  async fill(viewed: Viewed, directory: string, source: Source): Promise<string | undefined> {
-    const key = `${viewed.digest} ${viewed.tarballs}`;
-    const template = await (this.#kept.get(key) ?? this.#make(key, viewed, source));
+  async fill(file: Viewed, directory: string, source: Source): Promise<string | undefined> {
+    const key = `${file.digest} ${file.tarballs}`;
+    const template = await (this.#templates.get(key) ?? this.#build(key, file, source));
     // All requests that waited for the template would otherwise fill it in at once.
     await nextTurn(source.request);
     return template?.replaceAll(placeholder, () => directory);
   }
 
-  #make(key: string, { tarballs }: Viewed, source: Source): Promise<string | undefined> {
-    const made = this.#making.run(clientOf(source.request), async () => {
+  #build(key: string, { tarballs }: Viewed, source: Source): Promise<string | undefined> {
+    const template = this.#limiter.run(clientOf(source.request), async () => {
       const stored = await source.read();
-      if (stored !== undefined) return packumentHere(stored, source.directories, tarballs);
-      this.#kept.delete(key);
+      if (stored !== undefined) return rewritePackument(stored, source.directories, tarballs);
+      this.#templates.delete(key);
       return undefined;
     });
-    this.#kept.set(key, made);
-    made.then(
-      (text) => this.#count(key, text),
+    this.#templates.set(key, template);
+    template.then(
+      (text) => this.#accountFor(key, text),
       // A directory node may have to be fetched first. The request that awaits this result does so and retries.
-      () => this.#kept.delete(key),
+      () => this.#templates.delete(key),
     );
-    return made;
+    return template;
   }
 
-  #count(key: string, text: string | undefined): void {
-    if (!this.#kept.has(key)) return;
+  #accountFor(key: string, text: string | undefined): void {
+    if (!this.#templates.has(key)) return;
     this.#length += (text?.length ?? 0) + entryLength;
-    if (this.#length <= keptMax) return;
-    this.#kept.clear();
+    if (this.#length <= cachedLengthMax) return;
+    this.#templates.clear();
     this.#length = 0;
   }
 }
 
 const packuments = new Packuments();
 
-function objectIn(text: string): object {
+function parseObject(text: string): object {
   try {
     const json: unknown = JSON.parse(text);
     return typeof json === "object" && json !== null ? json : {};
@@ -179,21 +182,21 @@ function tarballNames(versions: object): ReadonlyMap<Dist, string> {
 }
 
 /**
- * Points the URLs of tarballs to this host if `tarballs` has them. Returns `undefined` if the text is no packument.
+ * Points the URLs of tarballs to this host if `tarballs` has them. Returns `undefined` if the text is not a packument.
  * Throws MissingNodeError.
  */
-async function packumentHere(
+async function rewritePackument(
   text: string,
   directories: DirectoryStore,
   tarballs: Digest | undefined,
 ): Promise<string | undefined> {
-  const packument: { readonly versions?: unknown } = objectIn(text);
+  const packument: { readonly versions?: unknown } = parseObject(text);
   const { versions } = packument;
   if (typeof versions !== "object" || versions === null) return undefined;
   const names = tarballNames(versions);
-  const here = await runInSlices(directories.getMany(tarballs, names.values()));
+  const localTarballs = await runInSlices(directories.getMany(tarballs, names.values()));
   for (const [dist, name] of names)
-    if (here.get(name)?.kind === "file")
+    if (localTarballs.get(name)?.kind === "file")
       dist.tarball = `${placeholder}-/${encodeURIComponent(name)}`;
   return JSON.stringify(packument);
 }
@@ -201,13 +204,13 @@ async function packumentHere(
 const configBytesMax = 64 * 1024;
 
 /** Makes a `dl` relative to the registry's directory absolute, because Cargo accepts nothing else. */
-async function cargoConfig(
+async function rewriteCargoConfig(
   { size }: Viewed,
   directory: string,
   read: Source["read"],
 ): Promise<string | undefined> {
   const stored = size <= configBytesMax ? await read() : undefined;
-  const json: { readonly dl?: unknown } = stored === undefined ? {} : objectIn(stored);
+  const json: { readonly dl?: unknown } = stored === undefined ? {} : parseObject(stored);
   const { dl } = json;
   if (typeof dl !== "string" || !/^\.{0,2}\//.test(dl)) return undefined;
   // Cargo's own placeholders, such as `{crate}`, must stay unescaped.

@@ -4,11 +4,11 @@ import type { FilePieces } from "../api/pieces.ts";
 import { baseOf, referenceTo } from "../references.ts";
 import type { TreeHost } from "./tree-host.ts";
 
-/** Mirrors named in one `Link` header. */
-const namedMax = 4;
+/** The number of mirrors in one `Link` header. */
+const linkedMirrorsMax = 4;
 
 /** A file that other mirrors serve too. */
-interface Duplicated {
+interface MirroredFile {
   /** Path of its URL, as the client sent it. */
   readonly rawPath: string;
   readonly name: string;
@@ -16,7 +16,7 @@ interface Duplicated {
   readonly size: number;
 }
 
-interface Call {
+interface RequestContext {
   readonly host: Pick<TreeHost, "external">;
   readonly request: FastifyRequest;
   readonly reply: FastifyReply;
@@ -25,10 +25,10 @@ interface Call {
 /** Returns a `Link` header with other mirrors of a file (RFC 6249) and its metalink (RFC 5854). */
 export function linkHeader(
   mirrors: readonly string[],
-  { rawPath, host }: Pick<Duplicated, "rawPath"> & Pick<Call, "host">,
+  { rawPath, host }: Pick<MirroredFile, "rawPath"> & Pick<RequestContext, "host">,
 ): string {
   const duplicates = mirrors
-    .slice(0, namedMax)
+    .slice(0, linkedMirrorsMax)
     .map((mirror, i) => `<${mirror}${rawPath}>; rel=duplicate; pri=${i + 1}`);
   const to = referenceTo(`${rawPath}.meta4`, { from: rawPath, host });
   const metalink = `<${to}>; rel=describedby; type="application/metalink4+xml"`;
@@ -44,31 +44,40 @@ function escapeXml(text: string): string {
 }
 
 /** Returns the URLs of a file: first on this host, then on the other mirrors. */
-function urlsOf(
-  { host, request }: Call,
+function fileUrls(
+  { host, request }: RequestContext,
   mirrors: readonly string[],
   rawPath: string,
 ): readonly string[] {
-  const here = baseOf(host, request);
-  const bases = [...(here === undefined ? [] : [here]), ...mirrors.filter((one) => one !== here)];
+  const ownBase = baseOf(host, request);
+  const bases = [
+    ...(ownBase === undefined ? [] : [ownBase]),
+    ...mirrors.filter((mirror) => mirror !== ownBase),
+  ];
   return bases.map((base) => `${base}${rawPath}`);
 }
 
 /** Sends the metalink of a file (RFC 5854): its digests and URLs. */
 export function sendMetalink(
-  call: Call,
+  context: RequestContext,
   mirrors: readonly string[],
-  { rawPath, name, digest, size, pieces }: Duplicated & { readonly pieces: FilePieces | undefined },
+  {
+    rawPath,
+    name,
+    digest,
+    size,
+    pieces,
+  }: MirroredFile & { readonly pieces: FilePieces | undefined },
 ): FastifyReply {
   const hashes = pieces?.sha256.map((hash) => `      <hash>${hash}</hash>`) ?? [];
   const parts =
     pieces === undefined
       ? []
       : [`    <pieces length="${pieces.length}" type="sha-256">`, ...hashes, "    </pieces>"];
-  const urls = urlsOf(call, mirrors, rawPath).map(
+  const urls = fileUrls(context, mirrors, rawPath).map(
     (url, i) => `    <url priority="${i + 1}">${escapeXml(url)}</url>`,
   );
-  return call.reply
+  return context.reply
     .header("cache-control", "max-age=60")
     .type("application/metalink4+xml")
     .send(
@@ -88,20 +97,20 @@ export function sendMetalink(
     );
 }
 
-/** Answers `?mirrorlist`: digest and URLs of a file as JSON, for people and scripts. */
+/** Responds to `?mirrorlist`: digest and URLs of a file as JSON, for people and scripts. */
 export function sendMirrorList(
-  call: Call,
+  context: RequestContext,
   mirrors: readonly string[],
-  { rawPath, digest, size }: Duplicated,
+  { rawPath, digest, size }: MirroredFile,
 ): FastifyReply {
-  return call.reply
+  return context.reply
     .header("cache-control", "max-age=60")
-    .send({ path: rawPath, size, sha256: digest, urls: urlsOf(call, mirrors, rawPath) });
+    .send({ path: rawPath, size, sha256: digest, urls: fileUrls(context, mirrors, rawPath) });
 }
 
 /** Redirects the client to a random one of these mirrors. Returns `undefined` if there is none. */
 export function redirectAway(
-  { host, reply }: Pick<Call, "host" | "reply">,
+  { host, reply }: Pick<RequestContext, "host" | "reply">,
   mirrors: readonly string[],
   rawPath: string,
 ): FastifyReply | undefined {

@@ -31,8 +31,8 @@ export function urlPath(names: readonly string[]): string {
   return names.map((name) => `/${encodeURIComponent(name).replaceAll("%40", "@")}`).join("");
 }
 
-export function cacheFor(place: Place): string {
-  return place.isForEver ? "public, max-age=31536000, immutable" : "no-cache";
+export function cacheFor(location: Place): string {
+  return location.isForEver ? "public, max-age=31536000, immutable" : "no-cache";
 }
 
 /** Media types that an `index.json` may have: listings for pip (PEP 691), packuments for npm. */
@@ -42,63 +42,63 @@ export const jsonTypes = [
   "application/json",
 ];
 
-/** Returns the `Accept` header if it names JSON, else an empty string. It is part of the key of cached answers. */
+/** Returns the `Accept` header if it names JSON, else an empty string. It is part of the key of cached responses. */
 export function wishOf(request: FastifyRequest): string {
   const { accept = "" } = request.headers;
   return accept.includes("json") ? accept : "";
 }
 
 /**
- * Content security policy for pages of a tree. They may run scripts, but in an origin of their own, apart from this
+ * Content security policy for pages of a tree. They may run scripts, but each in its own origin, isolated from this
  * host and from one another.
  */
-const apart = "sandbox allow-scripts allow-forms allow-popups allow-downloads";
+const sandboxPolicy = "sandbox allow-scripts allow-forms allow-popups allow-downloads";
 
-function mimeOf(name: string): string | undefined {
+function lookUpMediaType(name: string): string | undefined {
   // For a name such as `constructor`, the library returns a property that its table inherits.
   const type: unknown = lookup(name);
   return typeof type === "string" ? type : undefined;
 }
 
-function isActive(name: string): boolean {
-  return /(html|svg|xml)/.test(mimeOf(name) ?? "");
+function canRunScripts(name: string): boolean {
+  return /(html|svg|xml)/.test(lookUpMediaType(name) ?? "");
 }
 
 /**
  * Returns the media type for a file name. Plain text counts as UTF-8, as nearly all of it is. Other types declare their
  * encoding themselves.
  */
-function typeOf(name: string): string {
-  const type = mimeOf(name) ?? "application/octet-stream";
+function contentTypeFor(name: string): string {
+  const type = lookUpMediaType(name) ?? "application/octet-stream";
   return /^text\/(plain|markdown|csv)$/.test(type) ? `${type}; charset=utf-8` : type;
 }
 
 export function headersOf(
   host: TreeHost,
-  place: Place,
+  location: Place,
   file: File,
 ): Readonly<Record<string, string>> {
-  const name = place.names.at(-1) ?? "";
-  const paths = new Set([...place.via, place.names.join("/")]);
-  const stamps = [...paths].map(
-    (path) => host.archive.changedMs(place.tree, path, place.record.height) ?? 0,
+  const name = location.names.at(-1) ?? "";
+  const paths = new Set([...location.via, location.names.join("/")]);
+  const changeTimes = [...paths].map(
+    (path) => host.archive.changedMs(location.tree, path, location.record.height) ?? 0,
   );
-  const changedMs = Math.max(...stamps);
+  const changedMs = Math.max(...changeTimes);
   const lastModified =
     changedMs === 0 ? {} : { "last-modified": new Date(changedMs).toUTCString() };
   return {
-    "smalti-height": String(place.record.height),
+    "smalti-height": String(location.record.height),
     etag: `"${file.digest}"`,
     "repr-digest": `sha-256=:${toBase64(fromHex(file.digest))}:`,
     "accept-ranges": "bytes",
-    "cache-control": cacheFor(place),
-    ...(isActive(name) ? { "content-security-policy": apart } : {}),
-    "content-type": typeOf(name),
+    "cache-control": cacheFor(location),
+    ...(canRunScripts(name) ? { "content-security-policy": sandboxPolicy } : {}),
+    "content-type": contentTypeFor(name),
     ...lastModified,
   };
 }
 
-/** Caps `Last-Modified` at this host's time (RFC 9110 §8.8.2.1), because the order's clock may be ahead. */
+/** Caps `Last-Modified` at this host's time (RFC 9110 §8.8.2.1), because order time may be ahead of it. */
 export function notAfterNow(changed: string): string {
   return Date.parse(changed) > Date.now() ? new Date().toUTCString() : changed;
 }

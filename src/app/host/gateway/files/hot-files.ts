@@ -5,118 +5,131 @@ import type { Digest } from "../../../../core/base/index.ts";
 import { answerBareRequests, headOf, type ReadyAnswers } from "./bare-requests.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 
-/** An answer as it was sent, and what it depends on. */
-interface Sent {
+/** A response as it was sent, and what it depends on. */
+interface CachedResponse {
   readonly height: number;
   readonly mirrors: readonly string[] | undefined;
   readonly digest: Digest;
-  /** Names and values in turn. */
+  /** Names and values, alternating. */
   readonly headers: string[];
   /** A view of `wire` once that exists, so that the content is in memory only once. */
   body: Buffer;
-  /** Head and body, with the date of one second. */
+  /** Headers and body, valid for the second in their `Date` header. */
   wire?: { readonly second: number; readonly bytes: Buffer };
 }
 
 const bytesMax = { all: 16 * 1024 * 1024, each: 64 * 1024 };
-/** Memory of an answer besides its body and its URL. */
+/** Memory overhead of a response, besides its body and its URL. */
 const entryBytes = 2048;
 
 /**
- * Fields of a request on which the answer for a file does not depend, unless the client asks for JSON. Bound: constant:
- * eleven names.
+ * Request headers on which the response for a file does not depend, unless the client accepts JSON. Bound: eleven
+ * constant names.
  */
-const ordinary: ReadonlySet<string> = new Set([
-  ...["accept", "accept-encoding", "accept-language", "cache-control"],
-  ...["connection", "host", "pragma", "user-agent"],
-  ...["x-forwarded-for", "x-forwarded-proto", "x-real-ip"],
+const ignorableHeaders: ReadonlySet<string> = new Set([
+  "accept",
+  "accept-encoding",
+  "accept-language",
+  "cache-control",
+  "connection",
+  "host",
+  "pragma",
+  "user-agent",
+  "x-forwarded-for",
+  "x-forwarded-proto",
+  "x-real-ip",
 ]);
 
-function isOrdinary(fields: readonly string[]): boolean {
+function isCacheable(fields: readonly string[]): boolean {
   let hosts = 0;
   for (let i = 0; i < fields.length; i += 2) {
     const name = fields[i]?.toLowerCase() ?? "";
-    if (!ordinary.has(name) || (name === "accept" && fields[i + 1]?.includes("json") === true))
+    if (
+      !ignorableHeaders.has(name) ||
+      (name === "accept" && fields[i + 1]?.includes("json") === true)
+    )
       return false;
     if (name === "host") hosts++;
   }
   return hosts === 1;
 }
 
-/** Repeats the answers for small files that are asked for often, before the framework sees the request. */
+/** Caches the responses for small, frequently requested files, and serves them before Fastify sees the request. */
 export class HotFiles implements ReadyAnswers {
-  readonly isOrdinary = isOrdinary;
-  readonly #answers = new LRUCache<string, Sent>({
+  readonly isOrdinary = isCacheable;
+  readonly #responses = new LRUCache<string, CachedResponse>({
     maxSize: bytesMax.all,
     maxEntrySize: bytesMax.each + entryBytes,
     sizeCalculation: ({ body }, url) => body.length + url.length + entryBytes,
   });
   readonly #server: Server;
-  readonly #now: () => TreeHost;
-  /** The host that made them: another one in each epoch. */
+  readonly #currentHost: () => TreeHost;
+  /** The host that produced the cached responses. Each epoch has a new one. */
   #host: TreeHost | undefined;
 
-  constructor(framework: FastifyInstance, now: () => TreeHost) {
+  constructor(framework: FastifyInstance, currentHost: () => TreeHost) {
     const { server } = framework;
     this.#server = server;
-    this.#now = now;
-    const others = server.listeners("request") as RequestListener[];
+    this.#currentHost = currentHost;
+    const listeners = server.listeners("request") as RequestListener[];
     server.removeAllListeners("request");
     server.on("request", (request, response) => {
       const { method, url = "", rawHeaders } = request;
-      const sent = this.#find(url);
-      // Without a socket, it waits for an earlier answer of its connection. The framework counts those.
-      const isReady = sent !== undefined && method === "GET" && response.socket !== null;
-      if (isReady && isOrdinary(rawHeaders)) response.writeHead(200, sent.headers).end(sent.body);
-      else for (const other of others) other.call(server, request, response);
+      const cached = this.#find(url);
+      // A response without a socket is queued behind an earlier one on its connection. The Fastify hooks count those.
+      const isHit = cached !== undefined && method === "GET" && response.socket !== null;
+      if (isHit && isCacheable(rawHeaders))
+        response.writeHead(200, cached.headers).end(cached.body);
+      else for (const listener of listeners) listener.call(server, request, response);
     });
     answerBareRequests(framework, this);
   }
 
   wireOf(url: string): Buffer | undefined {
-    const sent = this.#find(url);
+    const cached = this.#find(url);
     const second = Math.floor(Date.now() / 1000);
-    if (sent === undefined || sent.wire?.second === second) return sent?.wire?.bytes;
-    // New bytes, since the old ones may still be on their way to a slow client.
-    const head = headOf(this.#server, sent.headers, new Date(1000 * second).toUTCString());
-    const bytes = Buffer.allocUnsafeSlow(head.length + sent.body.length);
+    if (cached === undefined || cached.wire?.second === second) return cached?.wire?.bytes;
+    // Use a new buffer, since the old one may still be in transit to a slow client.
+    const head = headOf(this.#server, cached.headers, new Date(1000 * second).toUTCString());
+    const bytes = Buffer.allocUnsafeSlow(head.length + cached.body.length);
     bytes.set(head);
-    bytes.set(sent.body, head.length);
-    sent.body = bytes.subarray(head.length);
-    sent.wire = { second, bytes };
+    bytes.set(cached.body, head.length);
+    cached.body = bytes.subarray(head.length);
+    cached.wire = { second, bytes };
     return bytes;
   }
 
-  /** Returns what remembers the answer that is about to be made for a whole file, once its bytes are read. */
+  /** Returns a callback that caches the pending response for a whole file once its bytes are read. */
   keeper(
     { host, request, reply }: TreeExchange & { readonly host: TreeHost },
     digest: Digest,
   ): (body: Buffer) => void {
-    const of = { height: host.servedHeight, mirrors: host.duplicates?.(), digest };
+    const dependencies = { height: host.servedHeight, mirrors: host.duplicates?.(), digest };
     return (body) => {
       const { url = "", rawHeaders } = request.raw;
-      // A proxy looks for a newer state first.
+      // A proxy must check for a newer state on every request.
       if (host !== this.#host || host.bring !== undefined || url.includes("?")) return;
-      if (!isOrdinary(rawHeaders)) return;
+      if (!isCacheable(rawHeaders)) return;
       const fields = Object.entries(reply.getHeaders());
       const headers = fields.flatMap(([name, value]) => [name, String(value)]);
-      this.#answers.set(url, { ...of, headers, body });
+      this.#responses.set(url, { ...dependencies, headers, body });
     };
   }
 
-  /** Finds the answer to an ordinary request, if it is the one that the framework would give. */
-  #find(url: string): Sent | undefined {
+  /** Returns the cached response for a URL, if Fastify would still send the same one. */
+  #find(url: string): CachedResponse | undefined {
     try {
-      const host = this.#now();
-      if (host !== this.#host) this.#answers.clear();
+      const host = this.#currentHost();
+      if (host !== this.#host) this.#responses.clear();
       this.#host = host;
-      const sent = this.#answers.get(url);
-      if (sent === undefined) return undefined;
-      const isSame = sent.height === host.servedHeight && sent.mirrors === host.duplicates?.();
-      if (isSame && host.blobs.has(sent.digest)) return sent;
-      this.#answers.delete(url);
+      const cached = this.#responses.get(url);
+      if (cached === undefined) return undefined;
+      const isCurrent =
+        cached.height === host.servedHeight && cached.mirrors === host.duplicates?.();
+      if (isCurrent && host.blobs.has(cached.digest)) return cached;
+      this.#responses.delete(url);
     } catch {
-      // The framework meets the same error, and tells the client.
+      // Fastify will hit the same error, and report it to the client.
     }
     return undefined;
   }

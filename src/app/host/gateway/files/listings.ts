@@ -2,12 +2,12 @@ import { compareText, type Digest, type Steps } from "../../../../core/base/inde
 import type { DirectoryStore, NamedEntry } from "../../../../core/mirror/index.ts";
 import { FairLimiter, runInSlices } from "../../../shared/async/index.ts";
 
-/** Entries of all cached listings, and entries of one page. */
-const keptMax = 500_000;
+/** Limits on the entries of all cached listings, and on the entries of one page. */
+const cachedEntriesMax = 500_000;
 export const pageEntriesMax = 10_000;
 /** Cost of a comparison, in the units of {@link Steps}. */
 const nameWork = 1 / 16;
-/** Listings up to this length are cheap to make and not cached. */
+/** Listings up to this length are cheap to build and not cached. */
 const shortMax = 1000;
 
 export interface ListingPage {
@@ -27,14 +27,15 @@ export interface PageQuery {
 /** Lists directories in name order, page by page. Caches long listings by digest, so they are never stale. */
 export class Listings {
   /**
-   * Bound: `keptMax` (500 000) entries of finished listings, then cleared; one unfinished listing per waiting request.
+   * Bound: cleared when the finished listings exceed `cachedEntriesMax` (500 000) entries; one unfinished listing per
+   * waiting request.
    */
-  readonly #made = new Map<Digest, Promise<readonly NamedEntry[]>>();
+  readonly #cache = new Map<Digest, Promise<readonly NamedEntry[]>>();
   /** One at a time, because each takes memory in proportion to its directory. */
-  readonly #making = new FairLimiter(1);
+  readonly #building = new FairLimiter(1);
   /** One at a time, because each takes a time slice in every iteration of the event loop. */
   readonly #searching = new FairLimiter(1);
-  #kept = 0;
+  #cachedEntries = 0;
 
   /**
    * Returns the page of entries whose names sort after `after`, and contain `find` in any case. Throws as
@@ -45,53 +46,53 @@ export class Listings {
     root: Digest | undefined,
     { after = "", find = "", client = "" }: PageQuery = {},
   ): Promise<ListingPage> {
-    const all = root === undefined ? [] : await this.#of(directories, root, client);
-    const search = (): Promise<NamedEntry[]> => runInSlices(containing(all, find));
-    const fitting = find === "" ? all : await this.#searching.run(client, search);
-    const first = after === "" ? 0 : firstBehind(fitting, after);
-    const entries = fitting.slice(first, first + pageEntriesMax);
-    const isLast = first + entries.length >= fitting.length;
+    const all = root === undefined ? [] : await this.#list(directories, root, client);
+    const search = (): Promise<NamedEntry[]> => runInSlices(filterByName(all, find));
+    const matching = find === "" ? all : await this.#searching.run(client, search);
+    const first = after === "" ? 0 : firstAfter(matching, after);
+    const entries = matching.slice(first, first + pageEntriesMax);
+    const isLast = first + entries.length >= matching.length;
     return { entries, total: all.length, more: isLast ? undefined : entries.at(-1)?.name };
   }
 
-  async #of(
+  async #list(
     directories: DirectoryStore,
     root: Digest,
     client: string,
   ): Promise<readonly NamedEntry[]> {
-    const known = this.#made.get(root);
-    if (known !== undefined) return known;
+    const cached = this.#cache.get(root);
+    if (cached !== undefined) return cached;
     if (directories.count(root) <= shortMax) return directories.list(root);
-    const made = this.#making.run(client, () => runInSlices(directories.listing(root)));
-    this.#made.set(root, made);
-    made.then(
-      ({ length }) => this.#keep(length),
+    const listing = this.#building.run(client, () => runInSlices(directories.listing(root)));
+    this.#cache.set(root, listing);
+    listing.then(
+      ({ length }) => this.#accountFor(length),
       // The next request tries again.
-      () => this.#made.delete(root),
+      () => this.#cache.delete(root),
     );
-    return made;
+    return listing;
   }
 
-  #keep(entries: number): void {
-    this.#kept += entries;
-    if (this.#kept <= keptMax) return;
-    this.#made.clear();
-    this.#kept = 0;
+  #accountFor(entries: number): void {
+    this.#cachedEntries += entries;
+    if (this.#cachedEntries <= cachedEntriesMax) return;
+    this.#cache.clear();
+    this.#cachedEntries = 0;
   }
 }
 
-function* containing(entries: readonly NamedEntry[], text: string): Steps<NamedEntry[]> {
-  const wanted = text.toLowerCase();
+function* filterByName(entries: readonly NamedEntry[], text: string): Steps<NamedEntry[]> {
+  const needle = text.toLowerCase();
   const found: NamedEntry[] = [];
   for (const entry of entries) {
-    if (entry.name.toLowerCase().includes(wanted)) found.push(entry);
+    if (entry.name.toLowerCase().includes(needle)) found.push(entry);
     yield nameWork;
   }
   return found;
 }
 
 /** Returns the index of the first entry whose name sorts after `after`. */
-function firstBehind(entries: readonly NamedEntry[], after: string): number {
+function firstAfter(entries: readonly NamedEntry[], after: string): number {
   let [low, high] = [0, entries.length];
   while (low < high) {
     const middle = (low + high) >> 1;

@@ -36,10 +36,10 @@ export function isManifest(tree: string, names: readonly string[]): boolean {
 }
 
 /** Returns the media type that a manifest declares, or the one that registries assume if it declares none. */
-function typeOf(manifest: object): string | undefined {
-  const said = "mediaType" in manifest ? manifest.mediaType : undefined;
-  if (said !== undefined)
-    return typeof said === "string" && mediaType.test(said) ? said : undefined;
+function manifestType(manifest: object): string | undefined {
+  const declared = "mediaType" in manifest ? manifest.mediaType : undefined;
+  if (declared !== undefined)
+    return typeof declared === "string" && mediaType.test(declared) ? declared : undefined;
   const isDocker = refersToDocker(manifest);
   if ("manifests" in manifest)
     return isDocker
@@ -54,7 +54,7 @@ function typeOf(manifest: object): string | undefined {
     : undefined;
 }
 
-/** Whether a manifest without a type is one of Docker's own, which only the types of its parts tell. */
+/** Whether a manifest without a type is in Docker's format, which only the types of its parts reveal. */
 function refersToDocker(manifest: object): boolean {
   const { config, manifests } = manifest as { config?: unknown; manifests?: unknown };
   const part: unknown = config ?? (Array.isArray(manifests) ? manifests[0] : undefined);
@@ -67,15 +67,15 @@ export async function manifestHeaders(
   host: TreeHost,
   { digest, size }: { readonly digest: Digest; readonly size: number },
 ): Promise<Readonly<Record<string, string>>> {
-  const known = { "docker-content-digest": `sha256:${digest}` };
-  if (size > manifestBytesMax || !host.blobs.has(digest)) return known;
+  const digestHeader = { "docker-content-digest": `sha256:${digest}` };
+  if (size > manifestBytesMax || !host.blobs.has(digest)) return digestHeader;
   try {
     const pieces: Uint8Array[] = [];
     for await (const piece of host.blobs.stream(digest, 0, size)) pieces.push(piece);
-    const type = typeOf(JSON.parse(Buffer.concat(pieces).toString()) as object);
-    return type === undefined ? known : { ...known, "content-type": type };
+    const type = manifestType(JSON.parse(Buffer.concat(pieces).toString()) as object);
+    return type === undefined ? digestHeader : { ...digestHeader, "content-type": type };
   } catch {
-    // A read error is answered when the bytes are sent.
-    return known;
+    // A read error is reported when the bytes are sent.
+    return digestHeader;
   }
 }

@@ -16,7 +16,7 @@ type Pin =
   | { readonly kind: "name"; readonly name: string };
 
 /** Parses `17`, `2026-11-20T12:00Z`, `2026-11-20` (midnight UTC) or `release-3`. Else returns `undefined`. */
-function readPin(text: string): Pin | undefined {
+function parsePin(text: string): Pin | undefined {
   if (/^\d{1,15}$/.test(text)) return { kind: "height", height: Number(text) };
   if (date.test(text)) {
     const tsMs = Date.parse(text.includes("T") && !text.endsWith("Z") ? `${text}Z` : text);
@@ -26,20 +26,22 @@ function readPin(text: string): Pin | undefined {
 }
 
 /** Splits `/@PIN/rest`. Returns `undefined` for a URL without a pin. */
-function pinOf(path: string): { readonly pin: Pin | undefined; readonly rest: string } | undefined {
+function splitPin(
+  path: string,
+): { readonly pin: Pin | undefined; readonly rest: string } | undefined {
   const [, text, rest] = /^\/@([^/]+)(\/.*)?$/.exec(path) ?? [];
-  return text === undefined ? undefined : { pin: readPin(text), rest: rest ?? "/" };
+  return text === undefined ? undefined : { pin: parsePin(text), rest: rest ?? "/" };
 }
 
 /**
  * Returns the newest of the heights `1…newest` at or before a time, or 0 if all are later. `at` returns the order time
  * of a height in POSIX milliseconds.
  */
-export function heightAt(tsMs: number, newest: number, at: (height: number) => number): number {
+export function heightAt(tsMs: number, newest: number, timeAt: (height: number) => number): number {
   let [low, high] = [0, newest];
   while (low < high) {
     const middle = Math.ceil((low + high) / 2);
-    if (at(middle) <= tsMs) low = middle;
+    if (timeAt(middle) <= tsMs) low = middle;
     else high = middle - 1;
   }
   return low;
@@ -63,7 +65,7 @@ async function namedHeight(
 interface PinnedState {
   readonly record: PinnedTrees;
   readonly rest: string;
-  /** Whether the pin names the same height for ever. */
+  /** Whether the pin always names the same height. */
   readonly isForEver: boolean;
   /** Whether the pin names a register, which may change without a new height. */
   readonly isMoving: boolean;
@@ -74,33 +76,37 @@ export async function pinnedState(
   host: TreeHost,
   path: string,
 ): Promise<PinnedState | Refusal | undefined> {
-  const pinned = pinOf(path);
+  const pinned = splitPin(path);
   if (pinned === undefined) return undefined;
   const { pin, rest } = pinned;
-  const followed = pin?.kind === "name" ? await host.named?.(pin.name) : undefined;
-  const found = followed ?? (pin === undefined ? undefined : await heightOf(host, pin));
-  if (found === undefined || found === 0)
+  const registerHeight = pin?.kind === "name" ? await host.named?.(pin.name) : undefined;
+  const height = registerHeight ?? (pin === undefined ? undefined : await resolvePin(host, pin));
+  if (height === undefined || height === 0)
     return {
       status: 404,
       code: "NO_SUCH_HEIGHT",
       message: "no height matches this number, time or name",
     };
-  if (found > host.servedHeight)
+  if (height > host.servedHeight)
     return {
       status: 404,
       code: "NOT_YET",
-      message: `height ${found} is not served here; the newest is ${host.servedHeight}`,
+      message: `this host does not serve height ${height} yet; its newest is ${host.servedHeight}`,
     };
-  await host.pin?.(found);
-  const record = host.archive.height(found);
+  await host.pin?.(height);
+  const record = host.archive.height(height);
   if (record === undefined)
-    return { status: 404, code: "NO_SUCH_HEIGHT", message: `no height ${found}` };
-  const isPast = pin?.kind === "time" && found < host.servedHeight;
-  const isForEver = pin?.kind === "height" || isPast;
-  return { record, rest, isForEver, isMoving: followed !== undefined };
+    return {
+      status: 404,
+      code: "NO_SUCH_HEIGHT",
+      message: `this host has no record of height ${height}`,
+    };
+  const isPast = pin?.kind === "time" && height < host.servedHeight;
+  const isImmutable = pin?.kind === "height" || isPast;
+  return { record, rest, isForEver: isImmutable, isMoving: registerHeight !== undefined };
 }
 
-async function heightOf(host: TreeHost, pin: Pin): Promise<number | undefined> {
+async function resolvePin(host: TreeHost, pin: Pin): Promise<number | undefined> {
   if (pin.kind === "height") return pin.height;
   if (pin.kind === "time") return host.heightAt(pin.tsMs);
   const newest = host.archive.height(host.servedHeight);

@@ -3,23 +3,23 @@ import fresh from "fresh";
 
 /** Whether a list of entity tags is `*` or contains this one by strong comparison (RFC 9110 §8.8.3.2). */
 function hasTag(list: string, etag: string): boolean {
-  return list.trim() === "*" || list.split(",").some((one) => one.trim() === etag);
+  return list.trim() === "*" || list.split(",").some((tag) => tag.trim() === etag);
 }
 
 /** Whether `If-Match`, or without it `If-Unmodified-Since`, holds for the current file (RFC 9110 §13.2.2). */
 export function arePreconditionsMet(
   headers: IncomingHttpHeaders,
-  is: { readonly etag: string; readonly lastModified: string },
+  current: { readonly etag: string; readonly lastModified: string },
 ): boolean {
   const { "if-match": match, "if-unmodified-since": since } = headers;
-  if (match !== undefined) return hasTag(match, is.etag);
-  const [sinceMs, changedMs] = [dateOf(since), Date.parse(is.lastModified)];
+  if (match !== undefined) return hasTag(match, current.etag);
+  const [sinceMs, changedMs] = [dateOf(since), Date.parse(current.lastModified)];
   return sinceMs === undefined || Number.isNaN(changedMs) || changedMs <= sinceMs;
 }
 
 const month = "(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)";
 const time = "\\d{2}:\\d{2}:\\d{2}";
-/** The current form of an HTTP date, and two obsolete ones that count too. The last one names no time zone. */
+/** The current form of an HTTP date, and two obsolete ones that are also accepted. The last one names no time zone. */
 const forms: readonly (readonly [form: RegExp, zone: string])[] = [
   [new RegExp(`^(Mon|Tue|Wed|Thu|Fri|Sat|Sun), \\d{2} ${month} \\d{4} ${time} GMT$`), ""],
   [
@@ -39,10 +39,10 @@ export function dateOf(text: string | undefined): number | undefined {
 /** Whether the client has the current version already. Ignores an invalid `If-Modified-Since`. */
 export function isFresh(
   headers: IncomingHttpHeaders,
-  is: { readonly etag: string; readonly lastModified?: string },
+  current: { readonly etag: string; readonly lastModified?: string },
 ): boolean {
   const sinceMs = dateOf(headers["if-modified-since"]);
   const since = sinceMs === undefined ? undefined : new Date(sinceMs).toUTCString();
-  const known = { ...headers, "if-modified-since": since };
-  return fresh(known, { etag: is.etag, "last-modified": is.lastModified });
+  const normalised = { ...headers, "if-modified-since": since };
+  return fresh(normalised, { etag: current.etag, "last-modified": current.lastModified });
 }

@@ -7,8 +7,8 @@ import { refuse } from "../refuse.ts";
 import { type Piece, sendLent } from "./stream-response.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 
-/** Whether the file is still the one of which the client has a part. */
-function isSame(condition: string | string[] | undefined, reply: FastifyReply): boolean {
+/** Whether `If-Range` holds: the file is still the one of which the client has a part. */
+function isIfRangeMet(condition: string | string[] | undefined, reply: FastifyReply): boolean {
   return (
     condition === undefined ||
     condition === reply.getHeader("etag") ||
@@ -17,14 +17,14 @@ function isSame(condition: string | string[] | undefined, reply: FastifyReply): 
 }
 
 /** Returns the requested byte range, `undefined` for the whole file, or `"unsatisfiable"` for a range past its end. */
-function rangeOf(
+function parseRange(
   request: FastifyRequest,
   reply: FastifyReply,
   size: number,
 ): { start: number; end: number } | "unsatisfiable" | undefined {
   const { range } = request.headers;
   if (range === undefined || request.method !== "GET") return undefined;
-  if (!isSame(request.headers["if-range"], reply)) return undefined;
+  if (!isIfRangeMet(request.headers["if-range"], reply)) return undefined;
   // Clients that always ask for a range from the beginning expect an empty file, not an error.
   if (size === 0 && /^\s*bytes\s*=\s*(0+-|-)/i.test(range)) return undefined;
   // An unknown range unit is ignored, whatever the size (RFC 9110 §14.2).
@@ -34,7 +34,7 @@ function rangeOf(
   if (suffix !== null && size > 0 && Number(suffix[1]) >= size) return { start: 0, end: size };
   const ranges = rangeParser(size, range);
   if (ranges === -1) return "unsatisfiable";
-  // Several ranges, or an invalid one: RFC 9110 §14.2 allows an answer with the whole file.
+  // Several ranges, or an invalid one: RFC 9110 §14.2 allows a response with the whole file.
   if (ranges === -2 || ranges.type !== "bytes" || ranges.length !== 1) return undefined;
   const [only] = ranges;
   return only === undefined ? undefined : { start: only.start, end: only.end + 1 };
@@ -44,7 +44,7 @@ function rangeOf(
 export async function sendBlob(
   exchange: TreeExchange & {
     readonly host: TreeHost;
-    /** Gets the bytes if a whole small blob is sent. */
+    /** Called with the bytes if a whole small blob is sent. */
     readonly keep?: (body: Buffer) => void;
   },
   blob: { readonly digest: Digest; readonly size: number },
@@ -52,7 +52,7 @@ export async function sendBlob(
 ): Promise<FastifyReply> {
   const { host, request, reply } = exchange;
   if (!host.blobs.has(blob.digest)) return refuseMissing(exchange, blob, height);
-  const range = rangeOf(request, reply, blob.size);
+  const range = parseRange(request, reply, blob.size);
   if (range === "unsatisfiable") {
     reply.removeHeader("etag").removeHeader("repr-digest").removeHeader("last-modified");
     reply.header("content-range", `bytes */${blob.size}`);
@@ -73,35 +73,35 @@ export async function sendBlob(
     for await (const piece of pieces) parts.push(piece);
     const [only] = parts;
     // A single piece is sent without a copy.
-    const isOne = parts.length === 1 && only !== undefined;
-    const body = isOne ? asBuffer(only) : Buffer.concat(parts);
+    const isSinglePiece = parts.length === 1 && only !== undefined;
+    const body = isSinglePiece ? asBuffer(only) : Buffer.concat(parts);
     if (range === undefined) exchange.keep?.(body);
     return reply.send(body);
   } catch (error) {
-    return refuseContent(exchange, blob, error);
+    return refuseUnreadable(exchange, blob, error);
   }
 }
 
 async function sendLarge(
   exchange: TreeExchange & { readonly host: TreeHost },
-  piecesOf: (flow: Flow) => AsyncGenerator<Uint8Array>,
+  openPieces: (flow: Flow) => AsyncGenerator<Uint8Array>,
 ): Promise<FastifyReply> {
   const { request, reply } = exchange;
   const flow = enterFlow(request, reply);
   if (flow === undefined) return refuseFlow(reply);
   try {
-    const pieces = piecesOf(flow);
+    const pieces = openPieces(flow);
     const next = (): Promise<Piece> => pieces.next();
-    // Only disk reads take turns. A slow server would hold up the other answers.
+    // Only disk reads are queued. A slow upstream server would block the other responses.
     const isFromDisk = exchange.host.bring === undefined;
-    const inTurn = isFromDisk ? (): Promise<Piece> => outflow.reading(next) : next;
-    return await sendLent(reply, { next: inTurn, leave: () => pieces.return(undefined) }, flow);
+    const queuedNext = isFromDisk ? (): Promise<Piece> => outflow.reading(next) : next;
+    return await sendLent(reply, { next: queuedNext, leave: () => pieces.return(undefined) }, flow);
   } finally {
     flow.leave();
   }
 }
 
-/** Answers 410 if `height` is not kept any more. Otherwise fetches the missing blob again and answers 503. */
+/** Responds with 410 if `height` is no longer kept. Otherwise fetches the missing blob again and responds with 503. */
 function refuseMissing(
   { host, reply }: TreeExchange & { readonly host: TreeHost },
   blob: { readonly digest: Digest; readonly size: number },
@@ -113,18 +113,18 @@ function refuseMissing(
       reply,
       410,
       "NOT_KEPT",
-      `this host no longer keeps the content of height ${height}; another mirror may`,
+      `this host no longer keeps the content of height ${height}; try another mirror`,
     );
   host.wantBlob(blob);
   return refuse(
     reply.header("retry-after", "1"),
     503,
     "BLOB_MISSING",
-    "the content is being fetched from a neighbour; try again, or another mirror",
+    "this host is fetching the content from a neighbour; try again or use another mirror",
   );
 }
 
-function refuseContent(
+function refuseUnreadable(
   { host, reply }: TreeExchange & { readonly host: TreeHost },
   blob: { readonly digest: Digest; readonly size: number },
   error: unknown,
@@ -137,13 +137,13 @@ function refuseContent(
     .removeHeader("last-modified")
     .removeHeader("repr-digest");
   const reason = error instanceof Error ? error.message : String(error);
-  const told = host.refusal?.(error);
-  if (told !== undefined) return refuse(reply, told.status, told.code, reason);
+  const mapped = host.refusal?.(error);
+  if (mapped !== undefined) return refuse(reply, mapped.status, mapped.code, reason);
   return refuse(
     reply,
     503,
     "BLOB_CORRUPT",
-    `the disk damaged this content; it is being fetched again (${reason})`,
+    `the stored content is corrupt and is being fetched again; try again or use another mirror (${reason})`,
   );
 }
 

@@ -25,9 +25,9 @@ export interface TreeHost {
   readonly named?: (name: string) => Promise<number | undefined>;
   /** Returns a trace file, like those of Debian's mirrors. */
   readonly trace?: () => string;
-  /** Base URL under which clients reach the host. Without it, the `Host` header of a request counts. */
+  /** Base URL under which clients reach the host. Without it, the `Host` header of a request is used. */
   readonly external?: string | undefined;
-  /** Whether the content of a height is still kept here. Absent where all of it is. */
+  /** Whether this host still keeps the content of a height. Absent on a host that keeps everything. */
   readonly keeps?: (height: number) => boolean;
   /**
    * Returns base URLs of mirrors that hold a path which this host does not mirror. `undefined` if this host mirrors it.
@@ -35,7 +35,7 @@ export interface TreeHost {
   readonly elsewhere?: (tree: string, path: string) => readonly string[] | undefined;
   /** Returns the base URLs of all mirrors without a known problem. */
   readonly duplicates?: () => readonly string[];
-  /** Maps a read error to the answer for the client. Without one, the content counts as damaged on the disk. */
+  /** Maps a read error to the status and code for the client. Without it, the content counts as corrupt on disk. */
   readonly refusal?: (
     error: unknown,
   ) => { readonly status: number; readonly code: string } | undefined;
@@ -47,10 +47,10 @@ export interface TreeExchange {
   readonly reply: FastifyReply;
 }
 
-/** Signs the answer to a request for a file, if the client asked for a signature. */
+/** Signs the response to a request for a file, if the client requested a signature. */
 export type AnswerSigner = (
   exchange: TreeExchange,
-  answer: {
+  response: {
     readonly status: number;
     readonly height: number;
     readonly content: Digest | undefined;

@@ -33,19 +33,28 @@ import type { AnswerSigner, TreeExchange, TreeHost } from "./tree-host.ts";
 /** Serves trees over HTTP: `/TREE/path` is the newest state, `/@HEIGHT/TREE/path` an earlier one. */
 export function treeRoutes(
   server: FastifyInstance,
-  now: () => TreeHost,
+  currentHost: () => TreeHost,
   sign?: AnswerSigner,
 ): void {
-  const answers = new Map<string, FileAnswer>();
+  const responses = new Map<string, FileResponse>();
   const listings = new Listings();
   const pieces = new Pieces();
   const pages = new FairLimiter(1);
-  const hot = new HotFiles(server, now);
+  const hot = new HotFiles(server, currentHost);
   server.route({
     method: ["GET", "HEAD"],
     url: "/*",
     handler: (request, reply) =>
-      serveWhole(now, { answers, hot, listings, pages, pieces, request, reply, sign }),
+      serveWithRetry(currentHost, {
+        responses,
+        hot,
+        listings,
+        pages,
+        pieces,
+        request,
+        reply,
+        sign,
+      }),
   });
   // Refuses other methods before any body is parsed.
   server.addHook("onRequest", async (request, reply) => {
@@ -65,41 +74,41 @@ export function treeRoutes(
 }
 
 /** Serves a request. Fetches missing directory nodes and retries until none is missing. */
-async function serveWhole(
-  now: () => TreeHost,
-  exchange: Omit<Call, "host">,
+async function serveWithRetry(
+  currentHost: () => TreeHost,
+  context: Omit<RequestContext, "host">,
 ): Promise<FastifyReply> {
   for (;;) {
-    const host = now();
+    const host = currentHost();
     try {
-      return await serve({ ...exchange, host });
+      return await serve({ ...context, host });
     } catch (error) {
       if (!(error instanceof MissingNodeError) || host.bring === undefined) throw error;
-      await host.bring(error, exchange.request);
+      await host.bring(error, context.request);
     }
   }
 }
 
-async function serve(call: Call): Promise<FastifyReply> {
-  const { host, answers, request, reply } = call;
+async function serve(context: RequestContext): Promise<FastifyReply> {
+  const { host, responses, request, reply } = context;
   const [rawPath = "/"] = (request.raw.url ?? "/").split("?");
   if (request.headers["accept-datetime"] !== undefined && !rawPath.startsWith("/@"))
-    return redirectToTime(call, rawPath);
-  const path = decoded(rawPath);
+    return redirectToTime(context, rawPath);
+  const path = decodePath(rawPath);
   if (path === undefined)
     return refuse(reply, 400, "BAD_PATH", "the path is not valid percent-encoded UTF-8");
-  // A height never changes, so its answers can be cached.
+  // A height never changes, so its responses can be cached.
   const key = `${host.servedHeight} ${wishOf(request)} ${path}`;
-  const known = answers.get(key);
-  // A proxy may have forgotten where to fetch the file. It learns that when the path is looked up again.
-  if (known !== undefined && host.blobs.has(known.file.digest))
-    return sendFile(keeping(call, known), known);
-  const place = await placeOf(host, path);
-  if ("code" in place) return refuse(reply, place.status, place.code, place.message);
-  return servePlace({ ...call, path, rawPath, key }, place);
+  const cached = responses.get(key);
+  // A proxy may have evicted the URL of the file. Looking the path up again restores it.
+  if (cached !== undefined && host.blobs.has(cached.file.digest))
+    return sendFile(withHotCache(context, cached), cached);
+  const location = await placeOf(host, path);
+  if ("code" in location) return refuse(reply, location.status, location.code, location.message);
+  return serveLocation({ ...context, path, rawPath, key }, location);
 }
 
-function decoded(rawPath: string): string | undefined {
+function decodePath(rawPath: string): string | undefined {
   try {
     return decodeURIComponent(rawPath);
   } catch {
@@ -107,44 +116,44 @@ function decoded(rawPath: string): string | undefined {
   }
 }
 
-async function servePlace(exchange: Exchange, place: Place): Promise<FastifyReply> {
-  const { reply, rawPath } = exchange;
-  reply.header("smalti-height", String(place.record.height));
-  reply.headers(timeHeaders(place, exchange));
-  if (place.tree === "") {
-    if (!rawPath.endsWith("/")) return reply.redirect(withSlash(exchange), 301);
-    return serveTrees(exchange, place);
+async function serveLocation(context: PathContext, location: Place): Promise<FastifyReply> {
+  const { reply, rawPath } = context;
+  reply.header("smalti-height", String(location.record.height));
+  reply.headers(timeHeaders(location, context));
+  if (location.tree === "") {
+    if (!rawPath.endsWith("/")) return reply.redirect(withSlash(context), 301);
+    return serveTrees(context, location);
   }
-  const found = resolvePath(exchange.host, place);
-  if ("status" in found) return serveUnresolved(exchange, place, found);
-  return serveEntry(exchange, { ...place, ...found }, found.entry);
+  const resolved = resolvePath(context.host, location);
+  if ("status" in resolved) return serveUnresolved(context, location, resolved);
+  return serveEntry(context, { ...location, ...resolved }, resolved.entry);
 }
 
-const withSlash = ({ host, rawPath }: Exchange): string =>
+const withSlash = ({ host, rawPath }: PathContext): string =>
   referenceTo(`${rawPath}/`, { from: rawPath, host });
 
-/** Serves what hosts make for a path where the tree has no file, or refuses the request. */
+/** Serves a generated file (metalink or trace) at a path where the tree has none, or refuses the request. */
 async function serveUnresolved(
-  exchange: Exchange,
-  place: Place,
-  why: Refusal,
+  context: PathContext,
+  location: Place,
+  refusal: Refusal,
 ): Promise<FastifyReply> {
-  const { reply, path, rawPath } = exchange;
-  if (await sendMetalinkOf(exchange, place, rawPath)) return reply;
-  const trace = traceIn(exchange, place);
+  const { reply, path, rawPath } = context;
+  if (await trySendMetalink(context, location, rawPath)) return reply;
+  const trace = trySendTrace(context, location);
   if (trace !== undefined) return trace;
-  if (why.isAbsent === true && !place.isPinned)
-    await exchange.sign?.(exchange, {
+  if (refusal.isAbsent === true && !location.isPinned)
+    await context.sign?.(context, {
       status: 404,
-      height: place.record.height,
+      height: location.record.height,
       content: undefined,
     });
-  if (place.tree === ociTree) return refuseOci(reply, why, place.names);
-  return refuse(reply, why.status, why.code, `${path}: ${why.message}`);
+  if (location.tree === ociTree) return refuseOci(reply, refusal, location.names);
+  return refuse(reply, refusal.status, refusal.code, `${path}: ${refusal.message}`);
 }
 
-/** The cached part of the answer for a file. Ranges and preconditions are evaluated for each request. */
-interface FileAnswer {
+/** The cached part of the response for a file. Ranges and preconditions are evaluated for each request. */
+interface FileResponse {
   readonly file: File;
   readonly height: number;
   /** Whether the file is at the requested path itself: no link, no index page, no past height. */
@@ -154,23 +163,23 @@ interface FileAnswer {
   readonly tree: string;
   readonly path: string;
   /** Set if the file is rewritten for some clients. */
-  readonly viewed?: Viewed;
+  readonly rewritten?: Viewed;
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** Cached answers. Each takes some 500 bytes besides its key. */
-const answersMax = 16_384;
+/** The number of cached responses. Each takes about 500 bytes besides its key. */
+const responsesMax = 16_384;
 const keyLengthMax = 512;
 
-interface Call extends TreeExchange {
+interface RequestContext extends TreeExchange {
   readonly host: TreeHost;
   /**
-   * Cached answers by height, wish for JSON, and decoded path. Bound: `answersMax` (16 384) answers with keys of up to
-   * `keyLengthMax` (512); cleared when full.
+   * Cached responses by height, `Accept` header for JSON, and decoded path. Bound: `responsesMax` (16 384) entries with
+   * keys of up to `keyLengthMax` (512) characters; cleared when full.
    */
-  readonly answers: Map<string, FileAnswer>;
+  readonly responses: Map<string, FileResponse>;
   readonly hot: HotFiles;
-  /** Gets the bytes of a small file that is sent as a whole. */
+  /** Called with the bytes of a small file that is sent as a whole. */
   readonly keep?: (body: Buffer) => void;
   readonly listings: Listings;
   readonly pages: FairLimiter;
@@ -178,8 +187,8 @@ interface Call extends TreeExchange {
   readonly sign: AnswerSigner | undefined;
 }
 
-interface Exchange extends Call {
-  /** Key in {@link Call.answers}. */
+interface PathContext extends RequestContext {
+  /** Key in {@link RequestContext.responses}. */
   readonly key: string;
   /** Percent-decoded. */
   readonly path: string;
@@ -187,65 +196,69 @@ interface Exchange extends Call {
   readonly rawPath: string;
 }
 
-async function serveTrees(exchange: Exchange, place: Place): Promise<FastifyReply> {
-  const { host, listings, request } = exchange;
-  const asked = askedOf(request);
-  const listing = await listings.page(host.archive.directories, place.record.trees, asked);
-  return sendListing(exchange, place, { ...listing, find: asked.find });
+async function serveTrees(context: PathContext, location: Place): Promise<FastifyReply> {
+  const { host, listings, request } = context;
+  const query = parsePageQuery(request);
+  const listing = await listings.page(host.archive.directories, location.record.trees, query);
+  return sendListing(context, location, { ...listing, find: query.find });
 }
 
 function serveEntry(
-  exchange: Exchange,
-  place: Place,
+  context: PathContext,
+  location: Place,
   entry: Entry,
 ): FastifyReply | Promise<FastifyReply> {
-  const { reply, path } = exchange;
+  const { reply, path } = context;
   if (entry.kind === "directory") {
-    const index = indexOf(exchange, place);
-    if (index !== undefined && (place.hasSlash || index.isWished))
-      return serveFile(exchange, { ...place, names: index.names }, index.file, index.type);
-    if (!place.hasSlash)
-      return reply.code(301).header("cache-control", "no-cache").redirect(withSlash(exchange), 301);
-    return serveDirectory(exchange, place, entry.root);
+    const index = findIndexFile(context, location);
+    if (index !== undefined && (location.hasSlash || index.isRequested))
+      return serveFile(context, { ...location, names: index.names }, index.file, index.type);
+    if (!location.hasSlash)
+      return reply.code(301).header("cache-control", "no-cache").redirect(withSlash(context), 301);
+    return serveDirectory(context, location, entry.root);
   }
-  if (place.hasSlash) return refuse(reply, 404, "NOT_A_DIRECTORY", `${path} is not a directory`);
-  if (entry.kind === "file") return serveFile(exchange, place, entry);
-  return refuse(reply, 404, "DANGLING_LINK", "the symbolic link points nowhere");
+  if (location.hasSlash) return refuse(reply, 404, "NOT_A_DIRECTORY", `${path} is not a directory`);
+  if (entry.kind === "file") return serveFile(context, location, entry);
+  return refuse(reply, 404, "DANGLING_LINK", "the target of the symbolic link does not exist");
 }
 
-interface Index {
+interface IndexFile {
   readonly names: readonly string[];
   readonly file: File;
   readonly type: string | undefined;
-  /** Whether the client asked for this very type. It then needs no redirect to the directory. */
-  readonly isWished: boolean;
+  /** Whether the client explicitly accepts this type. It then needs no redirect to the directory. */
+  readonly isRequested: boolean;
 }
 
 /** Returns the index file of a directory: `index.html`, or `index.json` for clients that prefer it. */
-function indexOf({ host, request, reply }: Exchange, place: Place): Index | undefined {
-  const at = (name: string): Index | undefined => {
-    const names = [...place.names, name];
-    const file = host.archive.entry(place.record, place.tree, names);
-    return file?.kind === "file" ? { names, file, type: undefined, isWished: false } : undefined;
+function findIndexFile(
+  { host, request, reply }: PathContext,
+  location: Place,
+): IndexFile | undefined {
+  const lookUp = (name: string): IndexFile | undefined => {
+    const names = [...location.names, name];
+    const file = host.archive.entry(location.record, location.tree, names);
+    return file?.kind === "file" ? { names, file, type: undefined, isRequested: false } : undefined;
   };
-  const [html, json] = [at("index.html"), at("index.json")];
+  const [html, json] = [lookUp("index.html"), lookUp("index.json")];
   if (json === undefined) return html;
   const vary = reply.getHeader("vary");
   reply.header("vary", typeof vary === "string" ? `${vary}, accept` : "accept");
-  // All clients that do not name JSON share one cached answer. It must not depend on what else one of them accepts.
+  // All clients that do not accept JSON explicitly share one cached response, so it must not depend on their other
+  // types.
   if (html !== undefined && wishOf(request) === "") return html;
   const offered = html === undefined ? jsonTypes : ["text/html", ...jsonTypes];
   const [type] = new Negotiator(request).mediaTypes(offered);
   if (type === "text/html") return html;
   if (type === undefined && html !== undefined) return html;
-  const isWished = wishOf(request) !== "";
-  return { ...json, type: isWished ? type : "application/json", isWished };
+  const isRequested = wishOf(request) !== "";
+  return { ...json, type: isRequested ? type : "application/json", isRequested };
 }
 
 /** Longest listing that shows dates. Each date is a lookup in the store. */
-const datedMax = 5000;
+const datedEntriesMax = 5000;
 
-function askedOf(request: FastifyRequest): Required<PageQuery> {
+function parsePageQuery(request: FastifyRequest): Required<PageQuery> {
   const { after, find } = request.query as { after?: unknown; find?: unknown };
   return {
     after: typeof after === "string" ? after : "",
@@ -255,33 +268,33 @@ function askedOf(request: FastifyRequest): Required<PageQuery> {
 }
 
 async function serveDirectory(
-  exchange: Exchange,
-  place: Place,
+  context: PathContext,
+  location: Place,
   root: Digest,
 ): Promise<FastifyReply> {
-  const { host, listings, request } = exchange;
-  const asked = askedOf(request);
-  const listing = await listings.page(host.archive.directories, root, asked);
-  const { tree, names, record } = place;
+  const { host, listings, request } = context;
+  const query = parsePageQuery(request);
+  const listing = await listings.page(host.archive.directories, root, query);
+  const { tree, names, record } = location;
   const changedMs = (name: string): number | undefined =>
     host.archive.changedMs(tree, [...names, name].join("/"), record.height);
-  const dates = listing.total <= datedMax ? { changedMs } : {};
-  return sendListing(exchange, place, { ...listing, ...dates, find: asked.find });
+  const dates = listing.total <= datedEntriesMax ? { changedMs } : {};
+  return sendListing(context, location, { ...listing, ...dates, find: query.find });
 }
 
 async function sendListing(
-  { host, request, reply, path, pages }: Exchange,
-  place: Place,
+  { host, request, reply, path, pages }: PathContext,
+  location: Place,
   listing: ListingPage & Pick<ListedDirectory, "find" | "changedMs">,
 ): Promise<FastifyReply> {
-  const { height, tsMs } = place.record;
+  const { height, tsMs } = location.record;
   const names = path.split("/").filter((name) => name !== "");
   const { moniker } = host.status();
   const page = await runFairly(request, pages, () =>
     directoryPage({ ...listing, names, height, tsMs, moniker }),
   );
   return reply
-    .header("cache-control", cacheFor(place))
+    .header("cache-control", cacheFor(location))
     .header("content-security-policy", pagePolicy)
     .type("text/html; charset=utf-8")
     .send(page);
@@ -289,67 +302,80 @@ async function sendListing(
 
 // biome-ignore lint/complexity/useMaxParams: what is served, where, and as what
 async function serveFile(
-  exchange: Exchange,
-  place: Place,
+  context: PathContext,
+  location: Place,
   file: File,
   type?: string,
 ): Promise<FastifyReply> {
-  const { answers, key, host, reply } = exchange;
-  const where = place.names.join("/");
+  const { responses, key, host, reply } = context;
+  const treePath = location.names.join("/");
   // The index file of a directory is not at the requested path itself.
-  const isDirect = !place.isPinned && place.via.join("//") === where && !place.hasSlash;
-  const { height } = place.record;
-  const form = type === undefined ? {} : { "content-type": type };
+  const isDirect = !location.isPinned && location.via.join("//") === treePath && !location.hasSlash;
+  const { height } = location.record;
+  const contentType = type === undefined ? {} : { "content-type": type };
   const vary = reply.getHeader("vary");
   const negotiated = typeof vary === "string" ? { vary } : {};
-  const isOci = place.tree === ociTree;
-  const oci = isManifest(place.tree, place.names) ? await manifestHeaders(host, file) : {};
-  const times = timeHeaders(place, exchange);
-  const headers = { ...headersOf(host, place, file), ...form, ...times, ...negotiated, ...oci };
-  const viewed = viewedOf(exchange, place, file, type);
-  const about = { file, height, isDirect, isOci, headers, tree: place.tree, path: where };
-  const answer = { ...about, ...(viewed === undefined ? {} : { viewed }) };
-  if (answers.size >= answersMax) answers.clear();
-  if (key.length <= keyLengthMax && !place.isMoving) answers.set(key, answer);
-  return sendFile(exchange, answer);
+  const isOci = location.tree === ociTree;
+  const oci = isManifest(location.tree, location.names) ? await manifestHeaders(host, file) : {};
+  const times = timeHeaders(location, context);
+  const headers = {
+    ...headersOf(host, location, file),
+    ...contentType,
+    ...times,
+    ...negotiated,
+    ...oci,
+  };
+  const rewritten = describeRewrite(context, location, file, type);
+  const fields = { file, height, isDirect, isOci, headers, tree: location.tree, path: treePath };
+  const response = { ...fields, ...(rewritten === undefined ? {} : { rewritten }) };
+  if (responses.size >= responsesMax) responses.clear();
+  if (key.length <= keyLengthMax && !location.isMoving) responses.set(key, response);
+  return sendFile(context, response);
 }
 
 // biome-ignore lint/complexity/useMaxParams: what is served, where, and as what
-function viewedOf(
-  { host, path }: Exchange,
+function describeRewrite(
+  { host, path }: PathContext,
   { names, tree, record, isPinned }: Place,
   { digest, size }: File,
   type: string | undefined,
 ): Viewed | undefined {
   const view = viewOf(names, type);
   if (view === undefined) return undefined;
-  const above = names.slice(0, -1);
+  const parentNames = names.slice(0, -1);
   const [pin = ""] = isPinned ? path.replace(/^\//, "").split("/") : [];
-  const directory = `${urlPath([...(isPinned ? [pin] : []), tree, ...above])}/`;
-  const beside = host.archive.entry(record, tree, [...above, "-"]);
-  const tarballs = beside?.kind === "directory" ? beside.root : undefined;
+  const directory = `${urlPath([...(isPinned ? [pin] : []), tree, ...parentNames])}/`;
+  const sibling = host.archive.entry(record, tree, [...parentNames, "-"]);
+  const tarballs = sibling?.kind === "directory" ? sibling.root : undefined;
   return { view, digest, size, directory, tarballs };
 }
 
 /** Serves `FILE.meta4` if FILE exists and `FILE.meta4` itself does not. Returns false if it does not exist. */
-async function sendMetalinkOf(call: Call, place: Place, rawPath: string): Promise<boolean> {
-  const { host } = call;
-  const name = place.names.at(-1)?.replace(/\.meta4$/, "") ?? "";
-  if (host.duplicates === undefined || name === place.names.at(-1)) return false;
-  const file = host.archive.entry(place.record, place.tree, [...place.names.slice(0, -1), name]);
+async function trySendMetalink(
+  context: RequestContext,
+  location: Place,
+  rawPath: string,
+): Promise<boolean> {
+  const { host } = context;
+  const name = location.names.at(-1)?.replace(/\.meta4$/, "") ?? "";
+  if (host.duplicates === undefined || name === location.names.at(-1)) return false;
+  const file = host.archive.entry(location.record, location.tree, [
+    ...location.names.slice(0, -1),
+    name,
+  ]);
   if (file?.kind !== "file") return false;
-  const pieces = await call.pieces.of(host.blobs, file, clientOf(call.request));
-  const about = { ...file, name, rawPath: rawPath.replace(/\.meta4$/, ""), pieces };
-  sendMetalink(call, host.duplicates(), about);
+  const pieces = await context.pieces.of(host.blobs, file, clientOf(context.request));
+  const fields = { ...file, name, rawPath: rawPath.replace(/\.meta4$/, ""), pieces };
+  sendMetalink(context, host.duplicates(), fields);
   return true;
 }
 
 /** Serves `project/trace/HOST` in a Debian archive, where Debian's tools look for it, if the tree has no such file. */
-function traceIn({ host, reply }: Call, place: Place): FastifyReply | undefined {
+function trySendTrace({ host, reply }: RequestContext, location: Place): FastifyReply | undefined {
   const path = `project/trace/${host.status().moniker}`;
-  if (host.trace === undefined || place.isPinned || place.names.join("/") !== path)
+  if (host.trace === undefined || location.isPinned || location.names.join("/") !== path)
     return undefined;
-  if (host.archive.entry(place.record, place.tree, ["dists"])?.kind !== "directory")
+  if (host.archive.entry(location.record, location.tree, ["dists"])?.kind !== "directory")
     return undefined;
   return reply
     .header("cache-control", "max-age=60")
@@ -357,17 +383,18 @@ function traceIn({ host, reply }: Call, place: Place): FastifyReply | undefined 
     .send(host.trace());
 }
 
-async function sendFile(call: Call, answer: FileAnswer): Promise<FastifyReply> {
-  const { host, request, reply } = call;
-  const { file, headers, height, isDirect } = answer;
-  const elsewhere = answer.isOci ? undefined : sendElsewhere(call, answer);
-  if (elsewhere !== undefined) return elsewhere;
+async function sendFile(context: RequestContext, response: FileResponse): Promise<FastifyReply> {
+  const { host, request, reply } = context;
+  const { file, headers, height, isDirect } = response;
+  const mirrorResponse = response.isOci ? undefined : serveMirrorQuery(context, response);
+  if (mirrorResponse !== undefined) return mirrorResponse;
   if (!host.blobs.has(file.digest)) {
-    const others = host.elsewhere?.(answer.tree, answer.path);
-    if (others !== undefined) return sendAway(call, others);
+    const mirrors = host.elsewhere?.(response.tree, response.path);
+    if (mirrors !== undefined) return redirectOrRefuse(context, mirrors);
   }
-  reply.headers({ ...headers, ...linksOf(call, answer) });
-  if (answer.viewed !== undefined && (await sendView(call, answer.viewed))) return reply;
+  reply.headers({ ...headers, ...linkHeaders(context, response) });
+  if (response.rewritten !== undefined && (await sendView(context, response.rewritten)))
+    return reply;
   const { etag = "", "last-modified": changed = "" } = headers;
   const lastModified = notAfterNow(changed);
   if (changed !== "") reply.header("last-modified", lastModified);
@@ -382,25 +409,30 @@ async function sendFile(call: Call, answer: FileAnswer): Promise<FastifyReply> {
   if (isFresh(request.headers, { etag, lastModified: changed }))
     return reply.code(304).removeHeader("content-type").send();
   if (isDirect && host.blobs.has(file.digest) && request.headers.range === undefined)
-    await call.sign?.(call, { status: 200, height, content: file.digest });
-  return sendBlob(call, file, height);
+    await context.sign?.(context, { status: 200, height, content: file.digest });
+  return sendBlob(context, file, height);
 }
 
-/** Keeps the answer for a file that is asked for again, unless it depends on the client or on the time. */
-function keeping(call: Call, { file, headers, viewed }: FileAnswer): Call {
-  if (viewed !== undefined) return call;
-  const remember = call.hot.keeper(call, file.digest);
-  const keep = (body: Buffer): void => {
-    if (call.reply.getHeader("last-modified") === headers["last-modified"]) remember(body);
+/**
+ * Adds the response for a repeatedly requested file to the hot cache, unless it depends on the client or on the time.
+ */
+function withHotCache(
+  context: RequestContext,
+  { file, headers, rewritten }: FileResponse,
+): RequestContext {
+  if (rewritten !== undefined) return context;
+  const remember = context.hot.keeper(context, file.digest);
+  const onBody = (body: Buffer): void => {
+    if (context.reply.getHeader("last-modified") === headers["last-modified"]) remember(body);
   };
-  return { ...call, keep };
+  return { ...context, keep: onBody };
 }
 
 /** Redirects to a mirror that holds the file, because this host does not. */
-function sendAway(call: Call, others: readonly string[]): FastifyReply {
-  const { request, reply } = call;
+function redirectOrRefuse(context: RequestContext, mirrors: readonly string[]): FastifyReply {
+  const { request, reply } = context;
   const [rawPath = ""] = (request.raw.url ?? "").split("?");
-  const sent = redirectAway(call, others, rawPath);
+  const sent = redirectAway(context, mirrors, rawPath);
   return (
     sent ??
     refuse(
@@ -412,18 +444,22 @@ function sendAway(call: Call, others: readonly string[]): FastifyReply {
   );
 }
 
-/** Answers `?mirrorlist` and `?redirect`, which ask for other mirrors of the file instead of the file. */
-function sendElsewhere(call: Call, { file }: FileAnswer): FastifyReply | undefined {
-  const mirrors = call.host.duplicates?.();
-  const [rawPath = "", query] = (call.request.raw.url ?? "").split("?");
+/** Responds to `?mirrorlist` and `?redirect`, which request other mirrors of the file instead of the file. */
+function serveMirrorQuery(
+  context: RequestContext,
+  { file }: FileResponse,
+): FastifyReply | undefined {
+  const mirrors = context.host.duplicates?.();
+  const [rawPath = "", query] = (context.request.raw.url ?? "").split("?");
   if (mirrors === undefined) return undefined;
-  if (query === "mirrorlist") return sendMirrorList(call, mirrors, { ...file, name: "", rawPath });
-  return query === "redirect" ? redirectAway(call, mirrors, rawPath) : undefined;
+  if (query === "mirrorlist")
+    return sendMirrorList(context, mirrors, { ...file, name: "", rawPath });
+  return query === "redirect" ? redirectAway(context, mirrors, rawPath) : undefined;
 }
 
-function linksOf(
-  { host, request }: Call,
-  { headers, isOci }: FileAnswer,
+function linkHeaders(
+  { host, request }: RequestContext,
+  { headers, isOci }: FileResponse,
 ): Readonly<Record<string, string>> {
   const mirrors = isOci ? undefined : host.duplicates?.();
   if (mirrors === undefined) return {};

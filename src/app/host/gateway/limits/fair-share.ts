@@ -27,8 +27,8 @@ export function clientOf(request: FastifyRequest): string {
 }
 
 /**
- * Makes the requests to all routes of a server take turns by client. That covers a handler up to its first wait for I/O
- * or a timer. Expensive work after such a wait needs {@link nextTurn} or {@link runFairly}.
+ * Schedules the requests to all routes of a server fairly among clients. That covers a handler up to its first wait for
+ * I/O or a timer. Expensive work after such a wait needs {@link waitForFairShare} or {@link runFairly}.
  */
 export function shareFairly(server: FastifyInstance): void {
   const scheduler = schedulerOf(server);
@@ -72,7 +72,7 @@ export function nextTurn(request: FastifyRequest): Promise<void> {
   return schedulerOf(request.server).turn(clientOf(request));
 }
 
-/** Runs work that waits for I/O in a slot of `limiter`, and in its client's turn. Throws as `FairLimiter.run`. */
+/** Runs work that waits for I/O in a slot of `limiter`, and charges it to the client. Throws as `FairLimiter.run`. */
 export function runFairly<T>(
   request: FastifyRequest,
   limiter: FairLimiter,

@@ -7,35 +7,35 @@ import { runFairly } from "./fair-share.ts";
 import { type Flow, outflow } from "./outflow.ts";
 
 /**
- * Takes a place in the {@link outflow} until the answer is sent or the client has left. Returns `undefined` if none is
- * free. `heldBytes` says how much of the answer is in memory from the start.
+ * Takes a slot in the {@link outflow} until the response is sent or the client disconnects. Returns `undefined` if none
+ * is free. `bufferedBytes` is how much of the response is in memory from the start.
  */
 export function enterFlow(
   request: FastifyRequest,
   { raw }: FastifyReply,
-  heldBytes = 0,
+  bufferedBytes = 0,
 ): Flow | undefined {
-  // The answer may wait behind another one of its connection. To destroy it alone would free nothing.
-  const flow = outflow.enter(request.ip, () => request.raw.socket.destroy(), heldBytes);
+  // The response may be queued behind another one on its connection. Destroying only the response would free nothing.
+  const flow = outflow.enter(request.ip, () => request.raw.socket.destroy(), bufferedBytes);
   if (raw.destroyed) flow?.leave();
   else raw.once("close", () => flow?.leave());
   return flow;
 }
 
-/** Removes the headers that describe the content, because the answer is an error instead. */
+/** Removes the headers that describe the content, because an error is sent instead. */
 function dropContentHeaders(reply: FastifyReply): FastifyReply {
   for (const name of ["content-length", "content-range", "etag", "repr-digest", "last-modified"])
     reply.removeHeader(name);
   return reply.header("retry-after", "2");
 }
 
-/** Answers 503 because all places for large answers are taken and none of these answers has stalled. */
+/** Responds with 503, because all slots for large responses are taken and none of those responses has stalled. */
 export function refuseFlow(reply: FastifyReply): FastifyReply {
-  const busy = "too many large answers are being sent; try again, or another mirror";
-  return refuse(dropContentHeaders(reply), 503, "BUSY", busy);
+  const message = "this host is serving too many large downloads; try again or use another mirror";
+  return refuse(dropContentHeaders(reply), 503, "BUSY", message);
 }
 
-async function* flowing(
+async function* trackProgress(
   pieces: Iterable<Buffer> | AsyncIterable<Buffer>,
   flow: Flow,
 ): AsyncGenerator<Buffer> {
@@ -45,11 +45,13 @@ async function* flowing(
   }
 }
 
-/** Pieces of bulk responses that are made at once. Any number may wait: a response that has begun must not fail. */
+/**
+ * Limits how many pieces of bulk responses are built at once. Any number may wait: a started response must not fail.
+ */
 const bulkPieces = new FairLimiter(8, Number.POSITIVE_INFINITY);
 
-/** Makes each piece in a turn of the client. */
-async function* inTurns(
+/** Builds each piece within the client's fair share of the event loop. */
+async function* buildFairly(
   request: FastifyRequest,
   pieces: Generator<Buffer> | AsyncGenerator<Buffer>,
 ): AsyncGenerator<Buffer> {
@@ -64,7 +66,7 @@ async function* inTurns(
   }
 }
 
-/** Sends pieces at the pace of the client. */
+/** Streams pieces as fast as the client reads them. */
 export function sendMany(
   request: FastifyRequest,
   reply: FastifyReply,
@@ -72,22 +74,23 @@ export function sendMany(
 ): FastifyReply {
   const flow = enterFlow(request, reply);
   if (flow === undefined) return refuseFlow(reply);
-  return reply.send(Readable.from(flowing(inTurns(request, pieces), flow)));
+  return reply.send(Readable.from(trackProgress(buildFairly(request, pieces), flow)));
 }
 
-function* chunksOf(bytes: Buffer): Generator<Buffer> {
-  const chunk = limits.blobChunkBytes;
-  for (let at = 0; at < bytes.length; at += chunk) yield bytes.subarray(at, at + chunk);
+function* splitIntoChunks(bytes: Buffer): Generator<Buffer> {
+  const chunkBytes = limits.blobChunkBytes;
+  for (let offset = 0; offset < bytes.length; offset += chunkBytes)
+    yield bytes.subarray(offset, offset + chunkBytes);
 }
 
 /**
- * Bounds the memory of long answers that are made as a whole, such as listings, whatever route makes them. Each takes
- * places among the large answers, and is sent at the pace of the client.
+ * Bounds the memory of large responses that any route builds in one piece, such as listings. Each takes slots in the
+ * {@link outflow}, and is sent as fast as the client reads it.
  */
 export function boundLongAnswers(server: FastifyInstance): void {
   server.addHook("onSend", async (request, reply, payload) => {
-    const isWhole = typeof payload === "string" || Buffer.isBuffer(payload);
-    if (!isWhole || payload.length <= limits.packedBlobBytesMax || request.method === "HEAD")
+    const isBuffered = typeof payload === "string" || Buffer.isBuffer(payload);
+    if (!isBuffered || payload.length <= limits.packedBlobBytesMax || request.method === "HEAD")
       return payload;
     const bytes = typeof payload === "string" ? Buffer.from(payload) : payload;
     const flow = enterFlow(request, reply, bytes.length);
@@ -96,6 +99,6 @@ export function boundLongAnswers(server: FastifyInstance): void {
       throw new BusyError();
     }
     reply.header("content-length", bytes.length);
-    return Readable.from(flowing(chunksOf(bytes), flow));
+    return Readable.from(trackProgress(splitIntoChunks(bytes), flow));
   });
 }

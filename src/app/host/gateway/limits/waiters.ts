@@ -5,8 +5,8 @@ import type { Wait } from "../../../shared/async/index.ts";
 
 const waitMsMax = 30_000;
 
-/** Returns how long a request asks to wait for news, in milliseconds, at most {@link waitMsMax}. */
-function waitOf(request: FastifyRequest): number {
+/** Returns how long a long poll asks to wait, in milliseconds, at most {@link waitMsMax}. */
+function requestedWaitMs(request: FastifyRequest): number {
   const { wait } = request.query as { wait?: string };
   const seconds = Number(wait ?? 0);
   return Number.isFinite(seconds) && seconds > 0 ? Math.min(seconds * 1000, waitMsMax) : 0;
@@ -23,72 +23,72 @@ export function originOf(ip: string): string {
 }
 
 /**
- * Bounds the requests of one kind that wait for news. None is refused: when all places are taken, the oldest wait of
- * the origin with the most waits ends early, as if its time were up. So a crowd of idle requests from one address costs
- * other addresses nothing.
+ * Bounds the long polls of one kind. None is refused: when all slots are taken, the oldest wait of the origin with the
+ * most waits ends early, as if it had timed out. So many idle requests from one address cost other addresses nothing.
  */
 export class Waiters {
   /**
-   * Origin → functions that end its waits, oldest first. Bound: `httpWaitersMax` waiting requests of each kind; one
-   * more ends the oldest of the busiest origin.
+   * Origin → functions that end its waits, oldest first. Bound: `httpWaitersMax` requests; a further one ends the
+   * oldest wait of the busiest origin.
    */
   readonly #byOrigin = new Map<string, Set<() => void>>();
-  readonly #most: number;
+  readonly #slotsMax: number;
   #count = 0;
 
-  constructor(most: number = limits.httpWaitersMax) {
-    this.#most = most;
+  constructor(slotsMax: number = limits.httpWaitersMax) {
+    this.#slotsMax = slotsMax;
   }
 
-  /** Takes a place and returns the function that gives it back. `end` is called if another request needs the place. */
+  /** Takes a slot and returns the function that releases it. `end` is called if another request needs the slot. */
   enter(ip: string, end: () => void): () => void {
-    if (this.#count >= this.#most) this.#endOldest();
+    if (this.#count >= this.#slotsMax) this.#endOldest();
     const origin = originOf(ip);
     const waits = this.#byOrigin.get(origin) ?? new Set();
     this.#byOrigin.set(origin, waits);
-    const own = (): void => end();
-    waits.add(own);
+    const waiter = (): void => end();
+    waits.add(waiter);
     this.#count++;
-    return () => this.#leave(origin, own);
+    return () => this.#release(origin, waiter);
   }
 
-  #leave(origin: string, own: () => void): void {
+  #release(origin: string, waiter: () => void): void {
     const waits = this.#byOrigin.get(origin);
-    if (waits?.delete(own) !== true) return;
+    if (waits?.delete(waiter) !== true) return;
     this.#count--;
     if (waits.size === 0) this.#byOrigin.delete(origin);
   }
 
   #endOldest(): void {
-    let most: [string, Set<() => void>] | undefined;
+    let busiest: [string, Set<() => void>] | undefined;
     for (const entry of this.#byOrigin)
-      if (most === undefined || entry[1].size > most[1].size) most = entry;
-    if (most === undefined) return;
-    const [origin, waits] = most;
+      if (busiest === undefined || entry[1].size > busiest[1].size) busiest = entry;
+    if (busiest === undefined) return;
+    const [origin, waits] = busiest;
     for (const oldest of waits) {
-      this.#leave(origin, oldest);
+      this.#release(origin, oldest);
       return oldest();
     }
   }
 
   /**
-   * Runs `work` with the wait that the request asks for, and holds a place for it. Ends it if the client disconnects.
+   * Runs `work` with the wait that the request asks for, and holds a slot for it. Ends the wait if the client
+   * disconnects.
    */
   async run<T>(
     request: FastifyRequest,
     reply: FastifyReply,
     work: (wait: Wait) => Promise<T>,
   ): Promise<T> {
-    const ms = waitOf(request);
+    const ms = requestedWaitMs(request);
     if (ms === 0) return work({ ms });
     const stop = new AbortController();
     const end = (): void => stop.abort();
-    const leave = this.enter(request.ip, end);
+    const release = this.enter(request.ip, end);
     reply.raw.once("close", end);
     try {
       return await work({ ms, signal: stop.signal });
     } finally {
-      leave();
+      release();
       reply.raw.off("close", end);
     }
   }

@@ -12,25 +12,28 @@ const encoders: Readonly<Record<Encoding, (page: Buffer) => Promise<Buffer>>> = 
   identity: (page) => Promise.resolve(page),
 };
 
-/** Serves the console: a page that asks all hosts and verifies their answers itself. The build puts it beside this file. */
+/**
+ * Serves the console: a page that queries all hosts and verifies their responses itself. The build puts it beside this
+ * file.
+ */
 export function consolePage(server: FastifyInstance): void {
-  const made = new Map<Encoding, Promise<Buffer>>();
-  const pageIn = (encoding: Encoding): Promise<Buffer> => {
-    const known =
-      made.get(encoding) ??
+  const cache = new Map<Encoding, Promise<Buffer>>();
+  const encodedPage = (encoding: Encoding): Promise<Buffer> => {
+    const page =
+      cache.get(encoding) ??
       readFile(new URL("./console.html", import.meta.url)).then(encoders[encoding]);
-    made.set(encoding, known);
-    return known;
+    cache.set(encoding, page);
+    return page;
   };
   server.get("/.smalti/console.html", async (request, reply) => {
     const offered: readonly Encoding[] = ["br", "gzip", "identity"];
-    const [wished] = new Negotiator(request).encodings([...offered]);
-    const encoding = offered.find((one) => one === wished) ?? "identity";
+    const [preferred] = new Negotiator(request).encodings([...offered]);
+    const encoding = offered.find((candidate) => candidate === preferred) ?? "identity";
     if (encoding !== "identity") reply.header("content-encoding", encoding);
     return reply
       .header("cache-control", "no-cache")
       .header("vary", "accept-encoding")
       .type("text/html; charset=utf-8")
-      .send(await pageIn(encoding));
+      .send(await encodedPage(encoding));
   });
 }

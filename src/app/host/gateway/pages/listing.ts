@@ -2,8 +2,8 @@ import type { NamedEntry } from "../../../../core/mirror/index.ts";
 import type { ListingPage } from "../files/listings.ts";
 import { dateText, escapeHtml, htmlPage } from "./page.ts";
 
-/** From this number of names on, a listing has a field to search it. */
-const searchedFrom = 20;
+/** A listing with at least this many entries has a search field. */
+const searchEntriesMin = 20;
 
 function sizeText(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
@@ -28,7 +28,7 @@ function row({ name, entry }: NamedEntry, changedMs: ChangedMs): string {
   return `<tr><td>${link}${target}</td><td class="n">${size}</td><td class="n">${date}</td></tr>`;
 }
 
-/** A directory, and what the host tells about it. */
+/** A directory, with the facts that its listing shows. */
 export interface ListedDirectory extends ListingPage {
   /** Names in the URL: `@HEIGHT` first if it names one, then the tree. */
   readonly names: readonly string[];
@@ -44,32 +44,32 @@ export interface ListedDirectory extends ListingPage {
 /** Returns the HTML listing of a directory. It works without script. */
 export function directoryPage(page: ListedDirectory): string {
   const { names, moniker, entries, changedMs = () => undefined } = page;
-  const up = names.length === 0 ? "./" : "../".repeat(names.length);
+  const rootHref = names.length === 0 ? "./" : "../".repeat(names.length);
   const isRoot = names.length === 0 || (names.length === 1 && names[0]?.startsWith("@") === true);
   const path = names.filter((name) => !name.startsWith("@")).join("/");
-  const about = isRoot
-    ? `<p>Every mirror of this network serves these files. You need not believe that: <a href="${up}.smalti/console.html" rel="nofollow">see whether they agree</a>.</p>`
-    : `<p>To download and verify all of it: <kbd>smalti get ${escapeHtml(quoted(path))}</kbd>. To check a file that you have, <a href="${up}.smalti/console.html#file" rel="nofollow">drop it here</a>.</p>`;
+  const intro = isRoot
+    ? `<p>Every mirror of this network serves these files. To verify that, <a href="${rootHref}.smalti/console.html" rel="nofollow">check whether the mirrors agree</a>.</p>`
+    : `<p>To download and verify this directory: <kbd>smalti get ${escapeHtml(shellQuote(path))}</kbd>. To verify a file that you already have, <a href="${rootHref}.smalti/console.html#file" rel="nofollow">drop it into the console</a>.</p>`;
   const parent =
     names.length === 0 ? "" : '<tr><td><a href="../">../</a></td><td></td><td></td></tr>';
   const rows = entries.map((entry) => row(entry, changedMs)).join("\n");
   return htmlPage({
     title: escapeHtml(path === "" ? "Files" : path),
     moniker: escapeHtml(moniker),
-    up,
-    body: `<div class="head"><h1>${crumbs(names)}</h1>${searchField(page)}</div>
-${about}
-<table><thead><tr><th>Name</th><th class="n">Size</th><th class="n">Changed (UTC)</th></tr></thead>
+    up: rootHref,
+    body: `<div class="head"><h1>${breadcrumbs(names)}</h1>${searchField(page)}</div>
+${intro}
+<table><thead><tr><th>Name</th><th class="n">Size</th><th class="n">Last modified (UTC)</th></tr></thead>
 <tbody>${parent}${rows}</tbody></table>
-${countOf(page, up)}`,
+${footer(page, rootHref)}`,
   });
 }
 
-/** A path as a shell takes it. */
-const quoted = (path: string): string =>
+/** Quotes a path for a shell. */
+const shellQuote = (path: string): string =>
   /^[\w./@+-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
 
-function crumbs(names: readonly string[]): string {
+function breadcrumbs(names: readonly string[]): string {
   const all = ["Files", ...names];
   const last = all.length - 1;
   return all
@@ -82,29 +82,29 @@ function crumbs(names: readonly string[]): string {
 }
 
 function searchField({ total, find }: ListedDirectory): string {
-  if (total < searchedFrom && find === "") return "";
-  return `<form role="search"><input type="search" name="find" value="${escapeHtml(find)}" aria-label="Find a name in this directory" placeholder="Find among ${total} names" autocomplete="off" spellcheck="false"></form>`;
+  if (total < searchEntriesMin && find === "") return "";
+  return `<form role="search"><input type="search" name="find" value="${escapeHtml(find)}" aria-label="Search this directory by name" placeholder="Search ${total} entries" autocomplete="off" spellcheck="false"></form>`;
 }
 
-function countOf(page: ListedDirectory, up: string): string {
+function footer(page: ListedDirectory, rootHref: string): string {
   const { names, height, tsMs, find, entries, total, more } = page;
-  const shown =
+  const count =
     find !== ""
-      ? `${entries.length} of ${total} names contain “${escapeHtml(find)}”`
+      ? `${entries.length} of ${total} entries match “${escapeHtml(find)}”`
       : entries.length === total
-        ? `${total} ${total === 1 ? "name" : "names"}`
-        : `${entries.length} of ${total} names`;
-  const searched = find === "" ? "" : `find=${encodeURIComponent(find)}&amp;`;
+        ? `${total} ${total === 1 ? "entry" : "entries"}`
+        : `${entries.length} of ${total} entries`;
+  const searchQuery = find === "" ? "" : `find=${encodeURIComponent(find)}&amp;`;
   const next =
     more === undefined
       ? ""
-      : ` <a rel="next" href="?${searched}after=${encodeURIComponent(more)}">More, after ${escapeHtml(more)}</a>.`;
+      : ` <a rel="next" href="?${searchQuery}after=${encodeURIComponent(more)}">Next page, after ${escapeHtml(more)}</a>.`;
   const rest = names
     .filter((name) => !name.startsWith("@"))
     .map((name) => `${encodeURIComponent(name)}/`);
-  const before =
+  const previousLink =
     height < 2
       ? ""
-      : ` <a href="${up}@${height - 1}/${rest.join("")}" rel="nofollow">State ${height - 1}</a>`;
-  return `<p class="small">${shown} in state ${height}, published ${dateText(tsMs)}.${next}${before}</p>`;
+      : ` <a href="${rootHref}@${height - 1}/${rest.join("")}" rel="nofollow">View height ${height - 1}</a>`;
+  return `<p class="small">${count} at height ${height}, published ${dateText(tsMs)}.${next}${previousLink}</p>`;
 }

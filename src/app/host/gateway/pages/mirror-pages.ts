@@ -5,24 +5,24 @@ import type { MirrorRow } from "../api/accountability-report.ts";
 import type { GatewayHost } from "../api/host-api.ts";
 import { dateText, escapeHtml, htmlPage, pagePolicy } from "./page.ts";
 
-/** Serves a status page for people, and a trace file like those of Debian's mirrors. */
-export function mirrorPages(server: FastifyInstance, now: () => GatewayHost): void {
+/** Serves an HTML status page, and a trace file like those of Debian's mirrors. */
+export function mirrorPages(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/status.html", async (_, reply) => {
-    await now().mirrors.ask();
+    await currentHost().mirrors.ask();
     return reply
       .header("cache-control", "max-age=30")
       .header("content-security-policy", pagePolicy)
       .type("text/html; charset=utf-8")
-      .send(statusPage(now()));
+      .send(statusPage(currentHost()));
   });
   server.get("/.smalti/trace/:host", (request, reply) => {
-    const { moniker } = now().status();
+    const { moniker } = currentHost().status();
     if ((request.params as { host: string }).host !== moniker)
       return refuseCode(reply, "NOT_FOUND", `this host's trace is /.smalti/trace/${moniker}`);
     return reply
       .header("cache-control", "max-age=60")
       .type("text/plain; charset=utf-8")
-      .send(traceOf(now()));
+      .send(traceOf(currentHost()));
   });
 }
 
@@ -33,10 +33,10 @@ function servedAt(host: GatewayHost): Date | undefined {
 
 /** Returns a trace file, generated from the log. Its content can be checked against the height that it names. */
 export function traceOf(host: GatewayHost): string {
-  const at = servedAt(host);
+  const publishedAt = servedAt(host);
   const { moniker, version, upstream } = host.status();
   return [
-    at === undefined ? "nothing is published yet" : at.toUTCString(),
+    publishedAt === undefined ? "nothing is published yet" : publishedAt.toUTCString(),
     `Archive serial: ${host.servedHeight}`,
     `Creator: smalti ${version}`,
     `Running on host: ${moniker}`,
@@ -51,27 +51,29 @@ function statusPage(host: GatewayHost): string {
   const leaseS = host.head === undefined ? 0 : leaseOf(host.head.note, host.network.quorum);
   const facts: readonly (readonly [string, string])[] = [
     ["role", role],
-    ["state", String(host.servedHeight)],
+    ["height", String(host.servedHeight)],
     ["published", dateText(servedAt(host)?.getTime()) || "nothing yet"],
-    ["vouched for by a quorum", leaseS === 0 ? "not yet" : dateText(leaseS * 1000)],
+    ["last confirmed by a quorum", leaseS === 0 ? "not yet" : dateText(leaseS * 1000)],
     ...(upstream === undefined ? [] : ([["follows", upstream]] as const)),
     ...(note === undefined ? [] : ([["note", note]] as const)),
   ];
-  const own = facts.map(([name, fact]) => `<tr><th>${name}</th><td>${escapeHtml(fact)}</td></tr>`);
-  const self = host.evidence.key;
-  const others = host.mirrors.rows().filter(({ key }) => key !== self);
+  const factRows = facts.map(
+    ([name, fact]) => `<tr><th>${name}</th><td>${escapeHtml(fact)}</td></tr>`,
+  );
+  const ownKey = host.evidence.key;
+  const others = host.mirrors.rows().filter(({ key }) => key !== ownKey);
   const listed = new Set(others.map(({ key }) => key));
-  const near = host.neighbours
+  const neighbours = host.neighbours
     .report()
-    .neighbours.filter(({ key, isMet }) => isMet && key !== self && !listed.has(key));
+    .neighbours.filter(({ key, isMet }) => isMet && key !== ownKey && !listed.has(key));
   const convicted = new Set(host.evidence.convicted().map(({ key }) => key));
   const rows = [
     ...others.map(mirrorRow),
-    ...near.map(({ url, key, height, saidS }) => {
+    ...neighbours.map(({ url, key, height, saidS }) => {
       const problem = convicted.has(key) ? "convicted" : undefined;
       const minutes = Math.floor((Date.now() / 1000 - saidS) / 60);
-      const said = minutes < 1 ? "" : `, ${minutes} min ago`;
-      return rowOf([url, url, "reader", `${height}${said}`, problem]);
+      const age = minutes < 1 ? "" : `, ${minutes} min ago`;
+      return tableRow([url, url, "reader", `${height}${age}`, problem]);
     }),
   ];
   return htmlPage({
@@ -79,10 +81,10 @@ function statusPage(host: GatewayHost): string {
     moniker: escapeHtml(moniker),
     up: "../",
     body: `<div class="head"><h1>${escapeHtml(moniker)}</h1></div>
-<p>This is what this host says, without proof. <a href="console.html" rel="nofollow">The console</a> asks all hosts, and verifies their answers.</p>
-<table><tbody>${own.join("\n")}</tbody></table>
+<p>This page shows the host's own report, which is not verified. <a href="console.html" rel="nofollow">The console</a> queries all hosts and verifies their responses.</p>
+<table><tbody>${factRows.join("\n")}</tbody></table>
 <div class="head"><h1>Other hosts</h1></div>
-<table><thead><tr><th>Host</th><th>Role</th><th class="n">State</th><th>Problem</th></tr></thead>
+<table><thead><tr><th>Host</th><th>Role</th><th class="n">Height</th><th>Problem</th></tr></thead>
 <tbody>${rows.join("\n")}</tbody></table>
 <p class="small"><a href="mirrors.json">mirrors.json</a> · <a href="opinions.json">opinions</a> · <a href="checkpoint">checkpoint</a></p>`,
   });
@@ -90,10 +92,10 @@ function statusPage(host: GatewayHost): string {
 
 function mirrorRow({ url, name, role, height, behind = 0, problem }: MirrorRow): string {
   const state = height === undefined ? "" : `${height}${behind === 0 ? "" : `, ${behind} behind`}`;
-  return rowOf([url, name ?? url, role, state, problem]);
+  return tableRow([url, name ?? url, role, state, problem]);
 }
 
-function rowOf([url = "", name = "", role = "", state = "", problem = ""]: readonly (
+function tableRow([url = "", name = "", role = "", state = "", problem = ""]: readonly (
   | string
   | undefined
 )[]): string {

@@ -1,18 +1,20 @@
 import { createHash } from "node:crypto";
 import { unseen } from "../../../../core/base/index.ts";
 
-const unseenOnly = new RegExp(`(?![\\n\\t])(?:${unseen})`, "gu");
+const invisibleCharacters = new RegExp(`(?![\\n\\t])(?:${unseen})`, "gu");
 
 /** Escapes untrusted text for HTML. Invisible characters become U+FFFD. */
 export function escapeHtml(text: string): string {
-  const names: Readonly<Record<string, string>> = {
+  const entities: Readonly<Record<string, string>> = {
     "&": "&amp;",
     "<": "&lt;",
     ">": "&gt;",
     '"': "&quot;",
     "'": "&#39;",
   };
-  return text.replace(unseenOnly, "\ufffd").replace(/[&<>"']/g, (letter) => names[letter] ?? "");
+  return text
+    .replace(invisibleCharacters, "\ufffd")
+    .replace(/[&<>"']/g, (character) => entities[character] ?? "");
 }
 
 /** Formats a time as `2026-11-30 12:00`, in UTC. */
@@ -45,17 +47,19 @@ p{margin:.5rem 0}.small{font-size:.875rem;color:var(--soft)}
 kbd{font:.875rem ui-monospace,"SF Mono",Consolas,monospace;user-select:all}
 @media (max-width:36rem){nav{margin:0}form,input{width:100%}:is(th,td)+:is(th,td){padding-left:.75rem;font-size:.75rem}td{height:2.75rem}}`;
 
-/** Narrows a listing while somebody types. Enter asks the host, which searches all pages. */
+/** Filters a listing as the user types. Enter submits the search to the host, which searches all pages. */
 const script = `const f=document.querySelector("[name=find]"),r=[...document.querySelectorAll("tbody tr")].slice(1);
 f?.addEventListener("input",()=>{const t=f.value.trim().toLowerCase();for(const x of r)x.hidden=!x.cells[0].textContent.toLowerCase().includes(t)});`;
 
-const hashed = (text: string): string =>
+const cspHash = (text: string): string =>
   `'sha256-${createHash("sha256").update(text).digest("base64")}'`;
 
-/** What a page of the host itself may do: nothing but this script and this style. */
-export const pagePolicy = `default-src 'none'; style-src ${hashed(style)}; script-src ${hashed(script)}; img-src data:; form-action 'self'; base-uri 'none'`;
+/** Content security policy of the host's own pages: it allows only this script and this style. */
+export const pagePolicy = `default-src 'none'; style-src ${cspHash(style)}; script-src ${cspHash(script)}; img-src data:; form-action 'self'; base-uri 'none'`;
 
-/** Returns a page of the host itself. All parts must be escaped already. `up` leads to the root of the host. */
+/**
+ * Returns one of the host's own pages. All parts must be escaped already. `up` is the relative URL of the host's root.
+ */
 export function htmlPage(page: {
   readonly title: string;
   readonly moniker: string;
