@@ -1,6 +1,6 @@
 import { Readable } from "node:stream";
 import { LRUCache } from "lru-cache";
-import { type Digest, equalBytes, limits } from "../../../core/base/index.ts";
+import { BoundedMap, type Digest, equalBytes, limits } from "../../../core/base/index.ts";
 import { chunksDigest } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
 import { ChunkSums } from "../../client/trees/index.ts";
@@ -122,11 +122,8 @@ export class ArrivingBlobs {
     ttlAutopurge: true,
     updateAgeOnGet: true,
   });
-  /**
-   * Claim → the sources whose chunk list was not the one that the publisher named. Bound: `mismatchesMax` (1024) blobs
-   * with a few sources each; the oldest is evicted.
-   */
-  readonly #mismatches = new Map<string, ReadonlySet<string>>();
+  /** Claim → the sources whose chunk list was not the one that the publisher named; a few for each blob. */
+  readonly #mismatches = new BoundedMap<string, ReadonlySet<string>>(mismatchesMax, "oldest");
 
   constructor(blobs: BlobStore, ssrfGuard?: Reach) {
     this.#blobs = blobs;
@@ -148,8 +145,6 @@ export class ArrivingBlobs {
    */
   #recordMismatch(claim: string, source: string): void {
     this.#mismatches.set(claim, new Set(this.#mismatches.get(claim)).add(source));
-    for (const oldest of this.#mismatches.keys())
-      if (this.#mismatches.size > mismatchesMax) this.#mismatches.delete(oldest);
   }
 
   /** Whether these bytes can be read, from the complete blob or from one that is arriving. */

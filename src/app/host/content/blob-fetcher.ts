@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
-import { type Digest, limits, Prng } from "../../../core/base/index.ts";
+import { Backoff, type Digest, limits, Prng } from "../../../core/base/index.ts";
 import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
-import { runInSlices, twoAtOnce } from "../../shared/async/index.ts";
+import { forEachConcurrent, runInSlices } from "../../shared/async/index.ts";
 import {
   Avoided,
   isTooSlow,
@@ -49,7 +49,9 @@ const unresponsiveBackoff = { firstMs: 1000, longestMs: 30_000 };
 const lowProgress = { rounds: 2, share: 1 / 16 };
 const isLowProgress = (before: number, after: number): boolean =>
   before - after < lowProgress.share * before;
-const retryMs = { first: 200, longest: 5000 };
+const retryMs = { firstMs: 200, maxMs: 5000 };
+/** Large blobs fetched from one source at a time: one is in transit while the other is made durable. */
+const concurrentLargeBlobs = 2;
 
 /** Where blobs come from, and where they go. */
 export interface FetcherParts {
@@ -131,7 +133,10 @@ export class BlobFetcher {
     wanted: Iterable<readonly [Digest, number]>,
     { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
   ): Promise<void> {
-    let [backoff, failedRounds, lowProgressRounds] = [retryMs.first, 0, 0];
+    let [failedRounds, lowProgressRounds] = [0, 0];
+    const backoff = new Backoff(retryMs);
+    // The shortest delay is only for rounds that made progress.
+    backoff.next();
     // Only a hinted source has content that the others are about to get, so only then is it worth polling them.
     const budget = hint === undefined ? undefined : new Turns(this.#blobs, this.#sources);
     let missing = await this.#missing(wanted);
@@ -150,9 +155,9 @@ export class BlobFetcher {
         budget,
       });
       lowProgressRounds = isLowProgress(before, missing.size) ? lowProgressRounds + 1 : 0;
-      backoff = failedRounds === 0 ? retryMs.first : Math.min(backoff * 2, retryMs.longest);
+      if (failedRounds === 0) backoff.reset();
       if (missing.size === 0) return;
-      await this.#sleep(backoff);
+      await this.#sleep(backoff.next());
       // A publisher may have uploaded some of it in the meantime.
       missing = await this.#missing(missing);
     }
@@ -342,7 +347,7 @@ export class BlobFetcher {
     try {
       await this.#small.fetch(source, small, { missing, ...timeouts });
       const large = [...missing].filter(([, size]) => size > limits.packedBlobBytesMax);
-      await twoAtOnce(large, async ([digest, size]) => {
+      await forEachConcurrent(large, concurrentLargeBlobs, async ([digest, size]) => {
         const blob = { digest, size, base: bases.get(digest) };
         const onBytes = (bytes: number): void => this.#onBytes(source, bytes);
         await this.arriving.complete(source, blob, {

@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Digest, Prng } from "../../../core/base/index.ts";
+import { Backoff, type Digest, Prng } from "../../../core/base/index.ts";
 import { type Holder, rarestFirst } from "../../../core/broadcast/index.ts";
 import { Avoided, askBytes, type Reach } from "../../shared/http/index.ts";
 import type { ArrivingBlobs } from "./arriving-blobs.ts";
@@ -12,7 +12,7 @@ const sourcesPerRound = 4;
 const timeoutMs = 2000;
 /** Bytes requested from one source in one round. */
 const bytesPerSource = 16 * 1024 * 1024;
-const retryMs = { first: 100, longest: 3000 };
+const retryMs = { firstMs: 100, maxMs: 3000 };
 /** For this many rounds, a source that failed to deliver is used only if the others offer little. */
 const suspectRounds = 4;
 const bitsMax = 65_536;
@@ -88,7 +88,7 @@ export class ContentSwarm {
   /** Fetches until nothing is missing, or until there was no progress for a while. */
   async run(changes: Digest, job: Together): Promise<void> {
     const { missing, isOver } = job;
-    let delayMs: number = retryMs.first;
+    const retry = new Backoff(retryMs);
     let lastProgressMs = performance.now();
     let missingBefore = Number.POSITIVE_INFINITY;
     const share = shareOf(job.pieces);
@@ -99,13 +99,11 @@ export class ContentSwarm {
       // What is still missing can be fetched only as a whole.
       if (wanted.length === 0) return;
       // Check for progress first: a round with large parts may take longer than the timeout.
-      if (wanted.length < missingBefore)
-        [delayMs, lastProgressMs] = [retryMs.first, performance.now()];
-      else if (performance.now() >= lastProgressMs + progressTimeoutMs(wanted)) return;
-      else {
-        await sleep(delayMs * (0.5 + Math.random()));
-        delayMs = Math.min(2 * delayMs, retryMs.longest);
-      }
+      if (wanted.length < missingBefore) {
+        retry.reset();
+        lastProgressMs = performance.now();
+      } else if (performance.now() >= lastProgressMs + progressTimeoutMs(wanted)) return;
+      else await sleep(retry.next() * (0.5 + Math.random()));
       missingBefore = wanted.length;
       const isSuspect = (source: string): boolean =>
         outpaced.has(source) ||

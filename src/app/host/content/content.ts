@@ -1,4 +1,4 @@
-import type { Digest } from "../../../core/base/index.ts";
+import { BoundedSet, type Digest } from "../../../core/base/index.ts";
 import {
   blobsOf,
   type ChangeList,
@@ -26,8 +26,8 @@ export class ContentFetcher {
    * publisher; a fetch ends when no caller needs it.
    */
   readonly #running = new Map<Digest, Promise<EncodedChanges | undefined>>();
-  /** Change lists whose content is known to be complete. Bound: `completeMax` (1024); the oldest is evicted. */
-  readonly #complete = new Set<Digest>();
+  /** Change lists whose content is known to be complete. */
+  readonly #complete = new BoundedSet<Digest>(completeMax, "oldest");
   readonly lists: ChangeLists;
   /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
   readonly arriving: ArrivingBlobs;
@@ -102,7 +102,7 @@ export class ContentFetcher {
       await this.#fetcher.fetch(blobsOf(changes.value), options);
       if (!isWanted()) return undefined;
     }
-    if (!this.isStopped) this.#markComplete(ref.digest);
+    if (!this.isStopped) this.#complete.add(ref.digest);
     return list;
   }
 
@@ -127,12 +127,6 @@ export class ContentFetcher {
     const options = { bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
     await this.#fetcher.fetch(blobsOf(changes.value), options);
     return list;
-  }
-
-  #markComplete(digest: Digest): void {
-    this.#complete.add(digest);
-    if (this.#complete.size > completeMax)
-      for (const oldest of this.#complete) return void this.#complete.delete(oldest);
   }
 
   #rethrowUnlessStopped(error: unknown): undefined {

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { type Digest, Prng } from "../../../core/base/index.ts";
+import { BoundedMap, type Digest, Prng } from "../../../core/base/index.ts";
 import { Ration } from "../../../core/broadcast/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
@@ -33,8 +33,10 @@ export class Offers {
   readonly #chunked: Pick<ArrivingBlobs, "has">;
   readonly #copies: number;
   readonly #unlimitedWhenComplete: boolean;
-  /** Bound: `cachedUpdatesMax` (8) updates; the least recently used is evicted. */
-  readonly #states = new Map<Digest, Promise<OfferState | undefined>>();
+  readonly #states = new BoundedMap<Digest, Promise<OfferState | undefined>>(
+    cachedUpdatesMax,
+    "least-recent",
+  );
   readonly #reading = new Limiter(2);
 
   /**
@@ -95,11 +97,8 @@ export class Offers {
     if (size > offeredListBytesMax) return Promise.resolve(undefined);
     const cached = this.#states.get(changes);
     const state = cached ?? this.#reading.run(() => this.#read(changes));
-    this.#states.delete(changes);
     this.#states.set(changes, state);
     state.catch(() => this.#states.delete(changes));
-    for (const oldest of this.#states.keys())
-      if (this.#states.size > cachedUpdatesMax) this.#states.delete(oldest);
     return state;
   }
 

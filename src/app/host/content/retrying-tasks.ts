@@ -1,10 +1,11 @@
+import { Backoff } from "../../../core/base/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import type { Signal } from "../../shared/async/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { WrongSizeError } from "./wanted.ts";
 
 /** Backoff before a task is retried, milliseconds. It doubles with each failure. */
-const retryMs = { first: 500, longest: 30_000 };
+const retryMs = { firstMs: 500, maxMs: 30_000 };
 
 interface RetryingTasksDeps {
   readonly news: Signal;
@@ -31,7 +32,7 @@ export class Errands {
    */
   async run(description: string, work: () => Promise<void>): Promise<void> {
     const { news: notifier, log, fatal } = this.#deps;
-    let waitMs = retryMs.first;
+    const backoff = new Backoff(retryMs);
     while (!notifier.isClosed) {
       try {
         return await work();
@@ -40,8 +41,7 @@ export class Errands {
         log.error({ reason: String(error) }, `cannot ${description}`);
         if (error instanceof StorageError) return fatal(error);
         if (error instanceof WrongSizeError) return;
-        await notifier.until(() => notifier.isClosed, { ms: waitMs });
-        waitMs = Math.min(2 * waitMs, retryMs.longest);
+        await notifier.until(() => notifier.isClosed, { ms: backoff.next() });
       }
     }
   }

@@ -1,5 +1,6 @@
 import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
+import { forEachConcurrent } from "../../shared/async/index.ts";
 import { askBulk, groupsOf, type Reach } from "../../shared/http/index.ts";
 import { checkSize, isOwnFault, type Patience, paceOf } from "./wanted.ts";
 
@@ -30,14 +31,18 @@ export class SmallContent {
   /** Fetches `wanted` blobs from a source. Removes from `missing` those that are durable now. */
   async fetch(source: string, wanted: readonly Digest[], request: SmallFetch): Promise<void> {
     const groups = groupsOf(wanted, blobsPerRequest);
-    const work = async (): Promise<void> => {
-      for (const group of groups) await this.#fetchGroup(source, group, request);
-    };
-    const results = await Promise.allSettled(Array.from({ length: concurrentRequests }, work));
-    const failures = results.flatMap((result) =>
-      result.status === "rejected" ? [result.reason] : [],
-    );
-    if (failures.length > 0) throw failures.find(isOwnFault) ?? failures[0];
+    const failures: unknown[] = [];
+    try {
+      await forEachConcurrent(groups, concurrentRequests, (group) =>
+        this.#fetchGroup(source, group, request).catch((error: unknown) => {
+          failures.push(error);
+          throw error;
+        }),
+      );
+    } catch (first) {
+      // A local fault, such as a storage error, must not be hidden by an earlier failure of the source.
+      throw failures.find(isOwnFault) ?? first;
+    }
   }
 
   async #fetchGroup(

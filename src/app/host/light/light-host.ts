@@ -1,5 +1,5 @@
 import type { FastifyRequest } from "fastify";
-import { type Digest, Height, InvariantError } from "../../../core/base/index.ts";
+import { BoundedMap, type Digest, Height, InvariantError } from "../../../core/base/index.ts";
 import { descend, type Leaf, lookup, type MissingNodeError } from "../../../core/mirror/index.ts";
 import type { MirrorClient, VerifiedHead } from "../../client/trees/index.ts";
 import type { TreeHost } from "../gateway/index.ts";
@@ -13,6 +13,8 @@ type File = Extract<Leaf, { kind: "file" }>;
 const nodesMax = 50_000;
 /** The number of cached paths with the digest of their content, and of cached files. */
 const pathsMax = 50_000;
+/** The number of pairs of height and tree whose requested paths are counted. */
+const countedTreesMax = 1000;
 
 /**
  * Number of paths requested in a tree → the number of its directory nodes to prefetch at that point, at most. Bound:
@@ -34,15 +36,13 @@ export class LightHost implements TreeHost {
   readonly #client: MirrorClient;
   readonly #heads: HeadKeeper;
   readonly #spool: string;
-  /** Bound: `pathsMax` (50 000) files; the one that was looked up longest ago is evicted. */
-  readonly #files = new Map<Digest, { readonly file: File; readonly url: string }>();
-  /** Bound: `pathsMax` (50 000) paths; cleared when full. */
-  readonly #firstSeen = new Map<string, FirstSeen>();
-  /**
-   * Height and tree → number of paths whose directories were fetched one by one. Bound: about 1000 entries; cleared
-   * when full.
-   */
-  readonly #fetchedPaths = new Map<string, number>();
+  readonly #files = new BoundedMap<Digest, { readonly file: File; readonly url: string }>(
+    pathsMax,
+    "oldest",
+  );
+  readonly #firstSeen = new BoundedMap<string, FirstSeen>(pathsMax, "all");
+  /** Height and tree → number of paths whose directories were fetched one by one. */
+  readonly #fetchedPaths = new BoundedMap<string, number>(countedTreesMax, "all");
   /**
    * Requests for which the directories on the path were fetched already. Bound: one weak entry per request in progress.
    */
@@ -120,17 +120,12 @@ export class LightHost implements TreeHost {
 
   #remember(file: File, record: PinnedTrees, names: readonly string[]): void {
     const path = names.map(encodeURIComponent).join("/");
-    // The file that was looked up longest ago makes room.
+    // Reinsert, so that the file that was looked up longest ago is evicted first.
     this.#files.delete(file.digest);
     this.#files.set(file.digest, { file, url: `/@${record.height}/${path}` });
-    for (const [oldest] of this.#files) {
-      if (this.#files.size <= pathsMax) break;
-      this.#files.delete(oldest);
-    }
     if (record.height !== this.servedHeight) return;
     const key = names.join("/");
     if (this.#firstSeen.get(key)?.digest === file.digest) return;
-    if (this.#firstSeen.size >= pathsMax) this.#firstSeen.clear();
     this.#firstSeen.set(key, { digest: file.digest, sinceMs: this.#tsMs(record.height) ?? 0 });
   }
 
@@ -180,7 +175,6 @@ export class LightHost implements TreeHost {
     const [tree = ""] = path.split("/");
     const key = `${head.height} ${tree}`;
     const count = (this.#fetchedPaths.get(key) ?? 0) + 1;
-    if (this.#fetchedPaths.size > 1000) this.#fetchedPaths.clear();
     this.#fetchedPaths.set(key, count);
     const nodesMax = prefetchThresholds.get(count);
     if (nodesMax === undefined) return;

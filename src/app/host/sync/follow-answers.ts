@@ -1,3 +1,4 @@
+import { BoundedMap } from "../../../core/base/index.ts";
 import { encode, type Value } from "../../../core/codec/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
 import type { BatchArchive } from "../store/index.ts";
@@ -13,11 +14,8 @@ interface CachedResponse {
 /** Builds and caches the responses to followers. Most followers wait at the same few positions and share a response. */
 export class FollowAnswers {
   readonly #batches: Pick<BatchArchive, "tip" | "range" | "protocolAt">;
-  /**
-   * Keyed by the follower's position and this host's. Bound: `cachedMax` (4) responses; the least recently used is
-   * evicted.
-   */
-  readonly #cache = new Map<string, CachedResponse>();
+  /** Keyed by the follower's position and this host's. */
+  readonly #cache = new BoundedMap<string, CachedResponse>(cachedMax, "least-recent");
 
   /** Bounds the concurrent disk reads that followers at many different positions can cause. */
   readonly #limiter = new FairLimiter(cachedMax);
@@ -32,14 +30,11 @@ export class FollowAnswers {
   after(commit: number, note: string | undefined, client = ""): Promise<Uint8Array> {
     const key = `${commit} ${this.#batches.tip?.index ?? 0}`;
     const cached = this.#cache.get(key);
-    this.#cache.delete(key);
     const isHit = cached !== undefined && cached.note === note;
     const bytes = isHit ? cached.bytes : this.#build(commit, note, client);
     this.#cache.set(key, { note, bytes });
     // A failed response is built again for the next request.
     bytes.catch(() => this.#cache.delete(key));
-    for (const oldest of this.#cache.keys())
-      if (this.#cache.size > cachedMax) this.#cache.delete(oldest);
     return bytes;
   }
 

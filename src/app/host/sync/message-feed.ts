@@ -1,4 +1,11 @@
-import { type Digest, fail, ok, type PublicKey, type Result } from "../../../core/base/index.ts";
+import {
+  BoundedMap,
+  type Digest,
+  fail,
+  ok,
+  type PublicKey,
+  type Result,
+} from "../../../core/base/index.ts";
 import {
   type AcceptedBatch,
   messageCount,
@@ -60,8 +67,8 @@ export class MessageFeed {
   /** Bound: `recentBytesMax` (16 MiB), counting the messages and 1 KiB per commit; the oldest are dropped. */
   #recent: CommitMessages[] = [];
   #recentBytes = 0;
-  /** Client and sequence number → ID of the record. Bound: `recordIdsMax` (4096); the oldest is evicted. */
-  readonly #recordIds = new Map<string, Digest>();
+  /** Client and sequence number → ID of the record. */
+  readonly #recordIds = new BoundedMap<string, Digest>(recordIdsMax, "oldest");
   /** Any client may request any record, so only one batch is read at a time. */
   readonly #reading = new Limiter(1);
   /** Schedules disk reads for subscribers that are behind. */
@@ -129,14 +136,8 @@ export class MessageFeed {
     for (const wire of newRecords.slice(-recordIdsMax)) {
       const [record, id] = [appendOf(wire), appendIdOf(wire)];
       if (record === undefined || id === undefined) continue;
-      this.#cacheRecordId(`${record.client} ${record.sequence}`, id);
+      this.#recordIds.set(`${record.client} ${record.sequence}`, id);
     }
-  }
-
-  #cacheRecordId(key: string, id: Digest): void {
-    this.#recordIds.set(key, id);
-    const [oldest] = this.#recordIds.keys();
-    if (this.#recordIds.size > recordIdsMax && oldest !== undefined) this.#recordIds.delete(oldest);
   }
 
   /**
@@ -150,7 +151,7 @@ export class MessageFeed {
     const recent = this.#recordIds.get(key);
     if (recent !== undefined) return { index, count, record: recent };
     const record = await this.#reading.run(() => this.#storedRecord({ client, sequence, index }));
-    if (record !== undefined) this.#cacheRecordId(key, record);
+    if (record !== undefined) this.#recordIds.set(key, record);
     return { index, count, record };
   }
 

@@ -1,4 +1,4 @@
-import { isPublicKey, type PublicKey } from "../../../core/base/index.ts";
+import { BoundedMap, isPublicKey, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
 import { askFields, type Reach } from "../../shared/http/index.ts";
@@ -14,9 +14,9 @@ export class SourceKeys {
   readonly #ssrfGuard: Reach | undefined;
   /**
    * Keys that sources outside the committee claim. A source that lies about its key gains no more than an unknown host
-   * has. Bound: `sourcesMax` (1024); the oldest is evicted.
+   * has.
    */
-  readonly #keys = new Map<string, PublicKey>();
+  readonly #keys = new BoundedMap<string, PublicKey>(sourcesMax, "oldest");
   readonly #recentLookups = new RecentActions(lookupRetryMs, sourcesMax);
 
   /** `ssrfGuard` decides which sources may be in a private network: untrusted hosts chose most of the addresses. */
@@ -38,16 +38,10 @@ export class SourceKeys {
     const options = { timeoutMs: 5000, reach: this.#ssrfGuard };
     void askFields(`${source}/.smalti/status.json`, options).then(
       ({ nodeKey }) => {
-        if (isPublicKey(nodeKey)) this.#keep(source, nodeKey);
+        if (isPublicKey(nodeKey)) this.#keys.set(source, nodeKey);
       },
       // Until a later call of `keyOf` asks again, the source counts as unconvicted.
       () => undefined,
     );
-  }
-
-  #keep(source: string, key: PublicKey): void {
-    this.#keys.set(source, key);
-    for (const oldest of this.#keys.keys())
-      if (this.#keys.size > sourcesMax) this.#keys.delete(oldest);
   }
 }

@@ -1,4 +1,4 @@
-import { assert } from "../../../core/base/index.ts";
+import { assert, Backoff, BoundedMap } from "../../../core/base/index.ts";
 
 /** The number of hosts whose failures are remembered. */
 const hostsMax = 256;
@@ -8,8 +8,10 @@ const hostsMax = 256;
  * together. It doubles with each consecutive failure.
  */
 export class Avoided {
-  /** Bound: `hostsMax` (256) hosts; the one that failed longest ago is forgotten. */
-  readonly #entries = new Map<string, { readonly delayMs: number; readonly untilMs: number }>();
+  readonly #entries = new BoundedMap<
+    string,
+    { readonly backoff: Backoff; readonly untilMs: number }
+  >(hostsMax, "oldest");
   readonly #firstMs: number;
   readonly #longestMs: number;
   readonly #now: () => number;
@@ -38,16 +40,12 @@ export class Avoided {
   }
 
   failed(host: string): void {
-    const previousMs = this.#entries.get(host)?.delayMs;
-    const delayMs = Math.min(
-      previousMs === undefined ? this.#firstMs : 2 * previousMs,
-      this.#longestMs,
-    );
+    const backoff =
+      this.#entries.get(host)?.backoff ??
+      new Backoff({ firstMs: this.#firstMs, maxMs: this.#longestMs });
     // The newest failure comes last, so the oldest one is forgotten first.
     this.#entries.delete(host);
-    this.#entries.set(host, { delayMs, untilMs: this.#now() + delayMs });
-    for (const oldest of this.#entries.keys())
-      if (this.#entries.size > hostsMax) this.#entries.delete(oldest);
+    this.#entries.set(host, { backoff, untilMs: this.#now() + backoff.next() });
   }
 
   delivered(host: string): void {

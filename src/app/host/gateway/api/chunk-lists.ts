@@ -1,4 +1,4 @@
-import type { Digest } from "../../../../core/base/index.ts";
+import { BoundedMap, type Digest } from "../../../../core/base/index.ts";
 import type { BlobStore } from "../../../../io/ports/index.ts";
 import { ChunkSums } from "../../../client/trees/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
@@ -8,8 +8,7 @@ const cachedMax = 64;
 
 /** Computes the SHA-256 of each chunk of a large blob on request, once for all requests that arrive meanwhile. */
 export class ChunkLists {
-  /** Bound: `cachedMax` (64) lists; the oldest is evicted. */
-  readonly #lists = new Map<Digest, Promise<Uint8Array>>();
+  readonly #lists = new BoundedMap<Digest, Promise<Uint8Array>>(cachedMax, "oldest");
   /** Computes only two lists at a time, because each reads a whole blob. */
   readonly #limiter = new FairLimiter(2);
 
@@ -25,10 +24,6 @@ export class ChunkLists {
     );
     this.#lists.set(digest, list);
     list.catch(() => this.#lists.delete(digest));
-    for (const [oldest] of this.#lists) {
-      if (this.#lists.size <= cachedMax) break;
-      this.#lists.delete(oldest);
-    }
     return list;
   }
 }

@@ -1,6 +1,6 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import Negotiator from "negotiator";
-import { type Digest, limits } from "../../../../core/base/index.ts";
+import { BoundedMap, type Digest, limits } from "../../../../core/base/index.ts";
 import { type Entry, MissingNodeError } from "../../../../core/mirror/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
 import { Pieces } from "../api/pieces.ts";
@@ -36,7 +36,7 @@ export function treeRoutes(
   currentHost: () => TreeHost,
   sign?: AnswerSigner,
 ): void {
-  const responses = new Map<string, FileResponse>();
+  const responses = new BoundedMap<string, FileResponse>(responsesMax, "all");
   const listings = new Listings();
   const pieces = new Pieces();
   const pages = new FairLimiter(1);
@@ -173,11 +173,8 @@ const keyLengthMax = 512;
 
 interface RequestContext extends TreeExchange {
   readonly host: TreeHost;
-  /**
-   * Cached responses by height, `Accept` header for JSON, and decoded path. Bound: `responsesMax` (16 384) entries with
-   * keys of up to `keyLengthMax` (512) characters; cleared when full.
-   */
-  readonly responses: Map<string, FileResponse>;
+  /** Cached responses by height, `Accept` header for JSON, and decoded path, with keys of up to `keyLengthMax`. */
+  readonly responses: BoundedMap<string, FileResponse>;
   readonly hot: HotFiles;
   /** Called with the bytes of a small file that is sent as a whole. */
   readonly keep?: (body: Buffer) => void;
@@ -328,7 +325,6 @@ async function serveFile(
   const rewritten = describeRewrite(context, location, file, type);
   const fields = { file, height, isDirect, isOci, headers, tree: location.tree, path: treePath };
   const response = { ...fields, ...(rewritten === undefined ? {} : { rewritten }) };
-  if (responses.size >= responsesMax) responses.clear();
   if (key.length <= keyLengthMax && !location.isMoving) responses.set(key, response);
   return sendFile(context, response);
 }

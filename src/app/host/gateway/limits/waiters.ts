@@ -64,10 +64,10 @@ export class Waiters {
       if (busiest === undefined || entry[1].size > busiest[1].size) busiest = entry;
     if (busiest === undefined) return;
     const [origin, waits] = busiest;
-    for (const oldest of waits) {
-      this.#release(origin, oldest);
-      return oldest();
-    }
+    const [endOldest] = waits;
+    if (endOldest === undefined) return;
+    this.#release(origin, endOldest);
+    endOldest();
   }
 
   /**
