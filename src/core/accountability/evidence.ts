@@ -44,7 +44,7 @@ export interface CosignedRoot {
   readonly signature: Uint8Array;
 }
 
-/** Misbehaviour that its culprit signed: anybody with the genesis can verify it, and nobody can forge it. */
+/** Misbehaviour that the offender signed: anybody with the genesis can verify it, and nobody can forge it. */
 export type Evidence =
   /** A writer broke the rules of the consensus algorithm. */
   | { readonly kind: "consensus"; readonly proof: Misbehaviour }
@@ -56,13 +56,13 @@ export type Evidence =
       readonly first: CosignedRoot;
       readonly second: CosignedRoot;
     }
-  /** A host signed an answer other than what the writers certified for that height. */
+  /** A host signed a response that differs from what the writers certified for that height. */
   | {
       readonly kind: "wrong-answer";
       readonly receipt: ServedReceipt;
       readonly proof: StateProof;
     }
-  /** A host signed a wrong answer to a challenge for this content. */
+  /** A host signed a wrong response to a possession challenge for this content. */
   | {
       readonly kind: "false-possession";
       readonly claim: PossessionClaim;
@@ -77,20 +77,20 @@ export type Evidence =
       readonly first: SignedBody;
       readonly second: SignedBody;
     }
-  /** A writer signed a false proof about its share in the key of an embargo. */
+  /** A writer signed a false proof about its share of an embargo's key. */
   | { readonly kind: "false-share"; readonly word: SignedWord }
-  /** A writer lied about its share in a joint key, or complained of an honest one. */
+  /** A writer signed a false message about its share of a threshold key, or complained about an honest dealer. */
   | {
       readonly kind: "false-part";
       readonly word: SignedJointWord;
-      /** The dealing that a complaint is about, or the attempt to which a part belongs; otherwise empty. */
+      /** The dealing that a complaint is about, or the signing attempt of a signature share; otherwise empty. */
       readonly about: Uint8Array;
     };
 
-type HostKind = Exclude<Evidence["kind"], "consensus">;
+type HostEvidenceKind = Exclude<Evidence["kind"], "consensus">;
 
 /** Codes of the kinds in records and leaves, in addition to those of {@link MisbehaviourKind}. They never change. */
-const codes: Readonly<Record<HostKind, number>> = {
+const codes: Readonly<Record<HostEvidenceKind, number>> = {
   "contradicting-checkpoint": 2,
   "wrong-answer": 3,
   "false-possession": 4,
@@ -98,8 +98,11 @@ const codes: Readonly<Record<HostKind, number>> = {
   "false-share": 6,
   "false-part": 7,
 };
-const hostKinds = Object.keys(codes) as readonly HostKind[];
-assert(new Set(Object.values(codes)).size === hostKinds.length, "every kind has its own code");
+const hostEvidenceKinds = Object.keys(codes) as readonly HostEvidenceKind[];
+assert(
+  new Set(Object.values(codes)).size === hostEvidenceKinds.length,
+  "every kind has its own code",
+);
 
 /** Kinds of misbehaviour of the algorithms that a group may run. */
 export type ConsensusKinds = readonly MisbehaviourKind[];
@@ -107,10 +110,10 @@ export type ConsensusKinds = readonly MisbehaviourKind[];
 /** Code → name, for all kinds of evidence. */
 export function evidenceKinds(kinds: ConsensusKinds): ReadonlyMap<number, string> {
   const names = new Map<number, string>(kinds.map(({ code, kind }) => [code, kind]));
-  for (const kind of hostKinds) names.set(codes[kind], kind);
-  assert(names.size === kinds.length + hostKinds.length, "no two kinds share a code");
-  const areShort = [...names.keys()].every((code) => code >= 0 && code <= 255);
-  assert(areShort, "leaves have room for every code");
+  for (const kind of hostEvidenceKinds) names.set(codes[kind], kind);
+  assert(names.size === kinds.length + hostEvidenceKinds.length, "no two kinds share a code");
+  const areBytes = [...names.keys()].every((code) => code >= 0 && code <= 255);
+  assert(areBytes, "every code fits a log leaf");
   return names;
 }
 
@@ -119,7 +122,7 @@ export function kindName(network: Network, code: number): string {
   return evidenceKinds(misbehavioursOf(network)).get(code) ?? "unknown";
 }
 
-/** The name of the kind of this evidence. */
+/** The name of this evidence's kind. */
 export function kindOf(evidence: Evidence): string {
   return evidence.kind === "consensus" ? evidence.proof.kind : evidence.kind;
 }
@@ -154,19 +157,19 @@ function bodyValue(evidence: Exclude<Evidence, { kind: "consensus" }>): Value {
 
 /** Encodes evidence for transport, ordering and storage: `[1, group, kind, body]`, then the epoch unless it is 0. */
 export function encodeEvidence(network: Network, evidence: Evidence): Uint8Array {
-  return encodeIn(network, evidence, misbehavioursOf(network));
+  return encodeInScope(network, evidence, misbehavioursOf(network));
 }
 
 /** The committee to which the writer indices in evidence refer. */
-type EvidenceOf = Pick<Network, "group" | "epoch">;
+type EvidenceScope = Pick<Network, "group" | "epoch">;
 
 /** Kinds of misbehaviour of all algorithms that a network may run, in any epoch. */
 export function misbehavioursOf({ algorithms }: Pick<Network, "algorithms">): ConsensusKinds {
   return algorithms.flatMap(({ misbehaviours }) => misbehaviours);
 }
 
-function encodeIn(
-  { group, epoch }: EvidenceOf,
+function encodeInScope(
+  { group, epoch }: EvidenceScope,
   evidence: Evidence,
   kinds: ConsensusKinds,
 ): Uint8Array {
@@ -178,12 +181,12 @@ function encodeIn(
 }
 
 function proofValue(proof: Misbehaviour, kinds: ConsensusKinds): readonly [number, Value] {
-  const found = kinds.find(({ kind }) => kind === proof.kind);
-  assert(found !== undefined, "a proof is of a kind of its algorithm");
-  return [found.code, found.value(proof)];
+  const definition = kinds.find(({ kind }) => kind === proof.kind);
+  assert(definition !== undefined, "a proof is of a kind of its algorithm");
+  return [definition.code, definition.value(proof)];
 }
 
-const author: Shape<Author> = (value, what) =>
+const authorShape: Shape<Author> = (value, what) =>
   Author(natural(limits.committeeWritersMax - 1)(value, what));
 
 const cosignedShape: Shape<CosignedRoot> = (value, what) => {
@@ -195,22 +198,22 @@ const cosignedShape: Shape<CosignedRoot> = (value, what) => {
   };
 };
 
-const shapes: Readonly<Record<HostKind, (group: Digest) => Shape<Evidence>>> = {
+const shapes: Readonly<Record<HostEvidenceKind, (group: Digest) => Shape<Evidence>>> = {
   "double-split": () => (value, what) => {
-    const [by, size, first, second] = fields(4)(value, what);
+    const [author, size, first, second] = fields(4)(value, what);
     return {
       kind: "double-split",
-      author: author(by, `${what}.author`),
+      author: authorShape(author, `${what}.author`),
       size: natural()(size, `${what}.size`),
       first: signedBodyShape(first, `${what}.first`),
       second: signedBodyShape(second, `${what}.second`),
     };
   },
   "contradicting-checkpoint": () => (value, what) => {
-    const [by, size, first, second] = fields(4)(value, what);
+    const [author, size, first, second] = fields(4)(value, what);
     return {
       kind: "contradicting-checkpoint",
-      author: author(by, `${what}.author`),
+      author: authorShape(author, `${what}.author`),
       size: natural()(size, `${what}.size`),
       first: cosignedShape(first, `${what}.first`),
       second: cosignedShape(second, `${what}.second`),
@@ -233,16 +236,20 @@ const shapes: Readonly<Record<HostKind, (group: Digest) => Shape<Evidence>>> = {
     };
   },
   "false-share": () => (value, what) => {
-    const word = readShareWord(bytes(limits.messageBytesMax)(value, what));
-    require(word.ok, `${what} is a word about a share`);
-    return { kind: "false-share", word: word.value };
+    const message = readShareWord(bytes(limits.messageBytesMax)(value, what));
+    require(message.ok, `${what} is an embargo share message`);
+    return { kind: "false-share", word: message.value };
   },
   "false-part": () => (value, what) => {
-    const [said, about] = fields(2)(value, what);
-    const word = readJointWord(bytes(limits.messageBytesMax)(said, what));
-    require(word.ok, `${what} is a word about a joint key`);
-    const long = bytes(limits.evidenceBytesMax);
-    return { kind: "false-part", word: word.value, about: long(about, `${what}.about`) };
+    const [encoded, about] = fields(2)(value, what);
+    const message = readJointWord(bytes(limits.messageBytesMax)(encoded, what));
+    require(message.ok, `${what} is a threshold key message`);
+    const evidenceBytes = bytes(limits.evidenceBytesMax);
+    return {
+      kind: "false-part",
+      word: message.value,
+      about: evidenceBytes(about, `${what}.about`),
+    };
   },
 };
 
@@ -263,17 +270,17 @@ export function decodeEvidence(wire: Uint8Array, kinds: ConsensusKinds): Result<
   const decoded = read(
     wire,
     (value, what) => {
-      const [version, groupValue, code, body, number = 0] = fields(4, 1)(value, what);
+      const [version, groupValue, code, body, epochValue = 0] = fields(4, 1)(value, what);
       require(version === 1, `${what} is of version 1`);
       const group = digest(groupValue, `${what}.group`);
-      const epoch = natural(limits.epochsMax)(number, `${what}.epoch`);
+      const epoch = natural(limits.epochsMax)(epochValue, `${what}.epoch`);
       return { group, epoch, evidence: evidenceShape(code, { group, kinds })(body, what) };
     },
     "evidence",
   );
   if (!decoded.ok) return decoded;
   const { group, epoch, evidence } = decoded.value;
-  if (!equalBytes(encodeIn({ group, epoch }, evidence, kinds), wire))
+  if (!equalBytes(encodeInScope({ group, epoch }, evidence, kinds), wire))
     return fail("NOT_CANONICAL", "the evidence is not in its canonical form");
   return ok({ id: evidenceId(wire), group, epoch, evidence, wire });
 }
@@ -282,12 +289,12 @@ function evidenceShape(
   code: Value | undefined,
   { group, kinds }: { readonly group: Digest; readonly kinds: ConsensusKinds },
 ): Shape<Evidence> {
-  const ofHost = hostKinds.find((kind) => codes[kind] === code);
-  if (ofHost !== undefined) return (value) => shapes[ofHost](group)(value, ofHost);
-  const ofConsensus = kinds.find((kind) => kind.code === code);
-  require(ofConsensus !== undefined, "evidence is of a known kind");
+  const hostKind = hostEvidenceKinds.find((kind) => codes[kind] === code);
+  if (hostKind !== undefined) return (value) => shapes[hostKind](group)(value, hostKind);
+  const consensusKind = kinds.find((kind) => kind.code === code);
+  require(consensusKind !== undefined, "evidence is of a known kind");
   return (value) => ({
     kind: "consensus",
-    proof: ofConsensus.shape(value, ofConsensus.kind),
+    proof: consensusKind.shape(value, consensusKind.kind),
   });
 }

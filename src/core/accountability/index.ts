@@ -1,3 +1,11 @@
+/**
+ * Evidence of misbehaviour that anybody can verify offline, and the signed claims from which it arises.
+ *
+ * `evidence.ts` defines and encodes the kinds of `Evidence`. Start with `judge` in `verdict.ts`, which verifies evidence
+ * against an `EvidenceContext` and returns a `Verdict`. Hosts can be held to their signed HTTP responses (`receipt.ts`,
+ * RFC 9421), their responses to possession challenges (`possession.ts`) and their side of a split (`split-point.ts`).
+ */
+
 export type { Court } from "./court.ts";
 export {
   decodeEvidence,

@@ -19,8 +19,8 @@ import {
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
 
 /**
- * A host's answer to the challenge "do you have this content?": a hash over a fresh nonce and the content, which only a
- * host with the content can compute. A host without it must not answer, because a wrong answer convicts it.
+ * A host's response to the challenge "do you have this content?": a hash over a fresh nonce and the content, which only
+ * a host with the content can compute. A host without it must not respond, because a wrong hash convicts it.
  */
 export interface PossessionClaim {
   readonly group: Digest;
@@ -34,23 +34,26 @@ export interface PossessionClaim {
 
 assert(
   limits.packedBlobBytesMax + 1024 < limits.evidenceBytesMax,
-  "a wrong answer about any content that hosts sign for can be proven",
+  "a wrong response about any content that hosts sign for can be proven",
 );
 
-/** Computes the answer to a challenge. */
+/** Computes the hash that proves possession of the content. */
 export function possessionAnswer(nonce: Digest, content: Uint8Array): Digest {
-  assert(nonce.length === 64, "a nonce of fixed length cannot be taken for content");
+  assert(nonce.length === 64, "a nonce of fixed length cannot be mistaken for content");
   return taggedDigest("possession", concatBytes([fromHex(nonce), content]));
 }
 
 function claimBytes(claim: Omit<PossessionClaim, "signature">): Uint8Array {
   const { group, key, content, nonce, answer } = claim;
-  assert(nonce.length === 64 && answer.length === 64, "a nonce and an answer have 32 bytes");
+  assert(
+    nonce.length === 64 && answer.length === 64,
+    "a nonce and a possession hash have 32 bytes",
+  );
   const body = encode([group, key, content, nonce, answer].map(fromHex));
   return signingBytes("possession", taggedDigest("possession", body));
 }
 
-/** Signs an answer to a challenge with the host's own key. */
+/** Signs a response to a challenge with the host's node key. */
 export function signPossession(
   claim: Omit<PossessionClaim, "signature">,
   signer: Pick<Signer, "sign">,

@@ -21,7 +21,7 @@ import {
 import type { Signer, Verifier } from "../crypto/index.ts";
 import { parsePath } from "../mirror/index.ts";
 
-/** What a host claims with one answer: at this height, the path had this content, or did not exist. */
+/** What a host claims with one HTTP response: at this height, the path had this content, or did not exist. */
 export interface ServedClaim {
   readonly group: Digest;
   /** The host's node key, which identifies it on links and in signatures. */
@@ -39,8 +39,8 @@ export interface ServedClaim {
   /** The client's nonce; empty if it sent none. */
   readonly nonce: string;
   /**
-   * The epoch of the last refounding that the host knows of; `undefined` if it knows of none. Heights after a refounding
-   * are made anew. Proofs do not store it: whoever judges one finds it by the signature.
+   * The epoch of the last refounding that the host knows of; `undefined` if it knows of none. A refounding reuses
+   * heights. Evidence does not store this field: the verifier finds it by trying each value against the signature.
    */
   readonly refounded?: number;
 }
@@ -66,7 +66,7 @@ export function isNonce(nonce: string): boolean {
 }
 assert(
   isNonce("~".repeat(nonceLengthMax)) && !isNonce("~".repeat(nonceLengthMax + 1)),
-  "evidence has room for the longest nonce",
+  "the longest nonce fits in evidence",
 );
 
 /** The value of `Signature-Input` for a claim: covered components and parameters (RFC 9421 §2.3). */
@@ -103,7 +103,7 @@ export function signatureBase(claim: ServedClaim): Uint8Array {
   return utf8(lines.join("\n"));
 }
 
-/** Signs an answer with the host's own key (RFC 9421). */
+/** Signs a response with the host's node key (RFC 9421). */
 export function signServed(claim: ServedClaim, signer: Pick<Signer, "sign">): ServedReceipt {
   assert((claim.status === 404) === (claim.content === undefined), "only a 404 has no content");
   const signature = signer.sign(signatureBase(claim));

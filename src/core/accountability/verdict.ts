@@ -54,62 +54,72 @@ export interface Verdict {
   /** Identity of the network in which it counts. */
   readonly group: Digest;
   readonly kind: string;
-  /** Node key of the host that cheated. */
+  /** Node key of the offender. */
   readonly culprit: PublicKey;
-  /** Its index in the present committee, if it is a writer there. */
+  /** Its index in the current committee, if it is a writer there. */
   readonly author: Author | undefined;
-  /** Identifies the offence: equal for every proof of the same one, whoever reports it, so that it counts once. */
+  /**
+   * Identifies the offence: equal for every proof of it from any reporter, so that it counts once. The replicated state
+   * stores its hash, so the text must never change.
+   */
   readonly offence: string;
   /** One sentence for users. */
   readonly detail: string;
   readonly wire: Uint8Array;
 }
 
-/** A court in the epoch of the offence. */
-interface Trial extends Court {
-  /** The same group in the newest epoch that is known. */
+/** The context in the epoch of the offence. */
+interface OffenceContext extends Court {
+  /** The same group in the newest known epoch. */
   readonly newest: Network;
   readonly ordered: RuleContext;
 }
 
 const newestRules: RuleContext = { protocol: protocolVersions.newest, tsMs: 0 };
 
-type Found = Pick<Verdict, "culprit" | "offence" | "detail">;
+type Finding = Pick<Verdict, "culprit" | "offence" | "detail">;
 
 /**
  * Verifies evidence from any source. Pure: every host gets the same result, offline. Faults: those of
  * {@link decodeEvidence} and {@link provenEntry}, WRONG_GROUP, OTHER_EPOCH, and NOT_PROVEN if it convicts nobody. It never
  * throws: evidence that triggers a bug convicts nobody, with the fault JUDGE_FAILED.
  */
-export function judge(wire: Uint8Array, court: Court): Result<Verdict> {
+export function judge(wire: Uint8Array, context: Court): Result<Verdict> {
   try {
-    return judgeOrdered(wire, court);
+    return judgeOrdered(wire, context);
   } catch (error) {
-    return fail("JUDGE_FAILED", `a bug in smalti prevents judging the evidence: ${String(error)}`);
+    return fail(
+      "JUDGE_FAILED",
+      `cannot verify the evidence because of a bug in smalti: ${String(error)}`,
+    );
   }
 }
 
-/** {@link judge} without its guard. Execution has its own, which records in the log that a message was skipped. */
-export function judgeOrdered(wire: Uint8Array, court: Court): Result<Verdict> {
-  const decoded = decodeEvidence(wire, misbehavioursOf(court.network));
+/** {@link judge} without its exception handler. Execution has its own, which records a skip in the transparency log. */
+export function judgeOrdered(wire: Uint8Array, context: Court): Result<Verdict> {
+  const decoded = decodeEvidence(wire, misbehavioursOf(context.network));
   if (!decoded.ok) return decoded;
   const { id, group, epoch, evidence } = decoded.value;
-  if (group !== court.network.group)
-    return fail("WRONG_GROUP", "the evidence is of another network");
+  if (group !== context.network.group)
+    return fail("WRONG_GROUP", "the evidence is from another network");
   // An offence never expires. It is judged by the committee and keys of its own epoch.
-  const network = epochOf(court.network, epoch);
-  if (network === undefined) return fail("OTHER_EPOCH", `the evidence is of epoch ${epoch}`);
-  const { verifier, ordered = newestRules } = court;
-  const found = findingOf(evidence, { network, newest: court.network, verifier, ordered });
-  if (!found.ok) return found;
-  const { culprit } = found.value;
-  // Findings name the culprit by its node key. An index is valid in one epoch only.
-  const author = court.network.writers.find(({ nodeKey }) => nodeKey === culprit)?.index;
+  const network = epochOf(context.network, epoch);
+  if (network === undefined)
+    return fail(
+      "OTHER_EPOCH",
+      `the evidence is from epoch ${epoch}, which is unknown to this host`,
+    );
+  const { verifier, ordered = newestRules } = context;
+  const finding = verifyEvidence(evidence, { network, newest: context.network, verifier, ordered });
+  if (!finding.ok) return finding;
+  const { culprit } = finding.value;
+  // Findings name the offender by its node key. An index is valid in one epoch only.
+  const author = context.network.writers.find(({ nodeKey }) => nodeKey === culprit)?.index;
   // Writer indices belong to one group and epoch. After a split or in another epoch, they name other hosts.
   const kind = kindOf(evidence);
-  const within = namesWriterByIndex(evidence) && epoch > 0 ? `${group}/${epoch}` : group;
-  const offence = `${kind} ${within} ${found.value.offence}`;
-  return ok({ id, group, kind, wire, ...found.value, author, offence });
+  const scope = namesWriterByIndex(evidence) && epoch > 0 ? `${group}/${epoch}` : group;
+  const offence = `${kind} ${scope} ${finding.value.offence}`;
+  return ok({ id, group, kind, wire, ...finding.value, author, offence });
 }
 
 /** Whether the offence names its writer by index. Others name a node key, which is the same in every epoch. */
@@ -126,46 +136,49 @@ function notProven(detail: string): Result<never> {
   return fail("NOT_PROVEN", detail);
 }
 
-function findingOf(evidence: Evidence, court: Trial): Result<Found> {
+function verifyEvidence(evidence: Evidence, context: OffenceContext): Result<Finding> {
   switch (evidence.kind) {
     case "consensus":
-      return cheatedConsensus(evidence, court);
+      return verifyConsensusMisbehaviour(evidence, context);
     case "contradicting-checkpoint":
-      return twoCheckpoints(evidence, court);
+      return verifyContradictingCheckpoints(evidence, context);
     case "wrong-answer":
-      return wrongAnswer(evidence, court);
+      return verifyWrongResponse(evidence, context);
     case "false-possession":
-      return falsePossession(evidence, court);
+      return verifyFalsePossession(evidence, context);
     case "double-split":
-      return doubleSplit(evidence, court);
+      return verifyDoubleSplit(evidence, context);
     case "false-share":
-      return falseShare(evidence, court);
+      return verifyFalseEmbargoShare(evidence, context);
     case "false-part":
-      return falsePart(evidence, court);
+      return verifyFalseKeyShare(evidence, context);
   }
 }
 
-type Of<K extends Evidence["kind"]> = Extract<Evidence, { kind: K }>;
+type EvidenceOfKind<K extends Evidence["kind"]> = Extract<Evidence, { kind: K }>;
 
-function cheatedConsensus({ proof }: Of<"consensus">, court: Court): Result<Found> {
-  const { network, verifier } = court;
-  // Proofs of every algorithm can be read, but a protocol can judge only those of its own.
+function verifyConsensusMisbehaviour(
+  { proof }: EvidenceOfKind<"consensus">,
+  context: Court,
+): Result<Finding> {
+  const { network, verifier } = context;
+  // Proofs of every algorithm can be decoded, but a protocol can verify only its own.
   const { misbehaviours } = network.consensus.configured.algorithm;
   if (!misbehaviours.some(({ kind }) => kind === proof.kind))
     return notProven("the committee ran another algorithm");
-  const found = network.consensus.judge(proof, verifier);
-  if (!found.ok) return found;
-  const { author, offence, deed } = found.value;
+  const finding = network.consensus.judge(proof, verifier);
+  if (!finding.ok) return finding;
+  const { author, offence, deed: description } = finding.value;
   const writer = network.writers[author];
   if (writer === undefined) return notProven("no such writer");
   assert(writer.index === author, "writers are in the order of their indexes");
-  return ok({ culprit: writer.nodeKey, offence, detail: `${writer.name} ${deed}` });
+  return ok({ culprit: writer.nodeKey, offence, detail: `${writer.name} ${description}` });
 }
 
-function twoCheckpoints(
-  evidence: Of<"contradicting-checkpoint">,
+function verifyContradictingCheckpoints(
+  evidence: EvidenceOfKind<"contradicting-checkpoint">,
   { network, verifier }: Court,
-): Result<Found> {
+): Result<Finding> {
   const { author, size, first, second } = evidence;
   const writer = network.writers[author];
   const cosigner = network.cosigners[author];
@@ -187,151 +200,174 @@ function twoCheckpoints(
 }
 
 /** Name of the host with this key. */
-function nameOf(network: Network, key: PublicKey): string {
+function hostName(network: Network, key: PublicKey): string {
   const writer = network.writers.find(({ nodeKey }) => nodeKey === key);
   return writer?.name ?? `host ${key.slice(0, 16)}`;
 }
 
-function wrongAnswer({ receipt, proof }: Of<"wrong-answer">, court: Trial): Result<Found> {
+function verifyWrongResponse(
+  { receipt, proof }: EvidenceOfKind<"wrong-answer">,
+  context: OffenceContext,
+): Result<Finding> {
   const { claim } = receipt;
-  assert(claim.group === court.network.group, "a receipt is read for the group of its evidence");
+  assert(claim.group === context.network.group, "a receipt is read for the group of its evidence");
   const path = filePathOf(claim.path);
   if (path === undefined || !isNonce(claim.nonce))
     return notProven("hosts sign no receipts for such requests");
-  const comparable = isComparable(receipt, proof.leafIndex, court);
+  const comparable = isComparable(receipt, proof.leafIndex, context);
   if (!comparable.ok) return comparable;
-  // Earlier releases cannot read a node with a name that begins with U+FEFF, and all hosts must judge alike.
+  // Earlier releases cannot read a node with a name that begins with U+FEFF, and all hosts must reach the same verdict.
   const isReadable = (node: Uint8Array): boolean => decode(node).ok;
-  const entry = provenEntry(proof, { height: claim.height, path, isReadable }, court);
+  const entry = provenEntry(proof, { height: claim.height, path, isReadable }, context);
   if (!entry.ok) return entry;
-  const said = saidOf(claim);
-  const isTrue =
+  const claimed = claimedContent(claim);
+  const isCorrect =
     entry.value?.kind === "file"
-      ? said === entry.value.digest
-      : // Receipts do not cover answers about links and directories.
-        entry.value !== undefined || said === "nothing";
-  if (said === undefined || isTrue) return notProven("the answer is what the writers certified");
+      ? claimed === entry.value.digest
+      : // Receipts do not cover responses about links and directories.
+        entry.value !== undefined || claimed === "nothing";
+  if (claimed === undefined || isCorrect)
+    return notProven("the response matches what the writers certified");
   assert(
     entry.value === undefined || entry.value.kind === "file",
-    "the truth is a file or nothing",
+    "the certified entry is a file or absent",
   );
-  const name = nameOf(court.network, claim.key);
-  const truth = entry.value?.kind === "file" ? `content ${entry.value.digest}` : "nothing";
+  const name = hostName(context.network, claim.key);
+  const actual = entry.value?.kind === "file" ? `content ${entry.value.digest}` : "nothing";
   return ok({
     culprit: claim.key,
     offence: `${claim.key} ${claim.height} ${path.join("/")}`,
-    detail: `${name} signed that ${claim.path} had ${said === "nothing" ? said : `content ${said}`} at height ${claim.height}, where it has ${truth}`,
+    detail: `${name} signed that ${claim.path} had ${claimed === "nothing" ? claimed : `content ${claimed}`} at height ${claim.height}, where it has ${actual}`,
   });
 }
 
 /**
- * Whether a receipt and a proof are about the same history. After a refounding, the heights that the lost committee had
- * certified last are made anew. A host that does not know of it yet still answers from the void ones, and is honest.
- * Faults: NOT_PROVEN if the host did not sign, REFOUNDED.
+ * Whether a receipt and a proof are about the same history. A refounding voids and reuses the last heights that the
+ * lost committee certified. An honest host that does not know of it yet still serves the void ones. Faults: NOT_PROVEN
+ * if the host did not sign, REFOUNDED.
  */
-function isComparable(receipt: ServedReceipt, leaf: number, court: Trial): Result<void> {
-  const { network, newest, verifier, ordered } = court;
-  const areNamed = hasDatedRule("receiptsNameRefoundingMs", ordered);
-  const refoundings = areNamed ? refoundingsOf(newest) : [];
+function isComparable(receipt: ServedReceipt, leaf: number, context: OffenceContext): Result<void> {
+  const { network, newest, verifier, ordered } = context;
+  const receiptsNameRefounding = hasDatedRule("receiptsNameRefoundingMs", ordered);
+  const refoundings = receiptsNameRefounding ? refoundingsOf(newest) : [];
   const { refounded: _, ...claim } = receipt.claim;
-  const known = [0, ...refoundings.map(({ epoch }) => epoch)].find((epoch) => {
-    const named = epoch === 0 ? claim : { ...claim, refounded: epoch };
-    return isSigned({ ...receipt, claim: named }, verifier);
+  const signedEpoch = [0, ...refoundings.map(({ epoch }) => epoch)].find((epoch) => {
+    const candidate = epoch === 0 ? claim : { ...claim, refounded: epoch };
+    return isSigned({ ...receipt, claim: candidate }, verifier);
   });
-  if (known === undefined) return notProven("the answer is not signed by its host");
+  if (signedEpoch === undefined) return notProven("the response is not signed by its host");
   const isVoid = refoundings.some(
-    ({ epoch, size }) => leaf >= size && (known < epoch || network.epoch < epoch),
+    ({ epoch, size }) => leaf >= size && (signedEpoch < epoch || network.epoch < epoch),
   );
   if (!isVoid) return ok(undefined);
-  const detail = "the answer may be from before the network was refounded, and proves nothing";
+  const detail = "the response may be from before the network was refounded, and proves nothing";
   return fail("REFOUNDED", detail);
 }
 
-function saidOf(claim: Of<"wrong-answer">["receipt"]["claim"]): Digest | "nothing" | undefined {
+function claimedContent(
+  claim: EvidenceOfKind<"wrong-answer">["receipt"]["claim"],
+): Digest | "nothing" | undefined {
   if (claim.status === 404) return claim.content === undefined ? "nothing" : undefined;
   return claim.status === 200 || claim.status === 206 ? claim.content : undefined;
 }
 
-function falsePossession(
-  { claim, content }: Of<"false-possession">,
+function verifyFalsePossession(
+  { claim, content }: EvidenceOfKind<"false-possession">,
   { network, verifier }: Court,
-): Result<Found> {
+): Result<Finding> {
   assert(claim.group === network.group, "a claim is read for the group of its evidence");
   if (!isPossessionSigned(claim, verifier))
-    return notProven("the answer is not signed by its host");
+    return notProven("the response is not signed by its host");
   if (sha256(content) !== claim.content)
     return notProven("the content is not the one that the claim names");
   if (possessionAnswer(claim.nonce, content) === claim.answer)
-    return notProven("the answer is right");
-  const name = nameOf(network, claim.key);
+    return notProven("the response is correct");
+  const name = hostName(network, claim.key);
   return ok({
     culprit: claim.key,
     offence: `${claim.key} ${claim.content}`,
-    detail: `${name} signed a wrong answer about content ${claim.content} that it claims to have`,
+    detail: `${name} signed a wrong response about content ${claim.content} that it claims to have`,
   });
 }
 
 const laterProtocol = "the message is of a later protocol version";
 
-function falseShare({ word }: Of<"false-share">, court: Trial): Result<Found> {
-  const { newest, verifier, ordered } = court;
-  const { epoch, number, says } = word;
-  // The word may be of an earlier epoch than its evidence.
+function verifyFalseEmbargoShare(
+  { word: message }: EvidenceOfKind<"false-share">,
+  context: OffenceContext,
+): Result<Finding> {
+  const { newest, verifier, ordered } = context;
+  const { epoch, number: holderIndex, says: body } = message;
+  // The message may be from an earlier epoch than its evidence.
   const network = epochOf(newest, epoch);
-  if (!knowsEmbargoes(newest, ordered)) return notProven("nothing had an embargo then");
-  if (word.keys !== undefined && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
-  const writer = network?.writers[number - 1];
-  const to = says.kind === "dealt" ? epochOf(newest, says.epoch) : network;
-  if (network === undefined || writer === undefined || to === undefined)
+  if (!knowsEmbargoes(newest, ordered))
+    return notProven("the network did not support embargoes at that time");
+  if (message.keys !== undefined && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
+  const writer = network?.writers[holderIndex - 1];
+  const recipients = body.kind === "dealt" ? epochOf(newest, body.epoch) : network;
+  if (network === undefined || writer === undefined || recipients === undefined)
     return notProven("no such writer, or no such epoch");
-  // After a refounding, another epoch may have the number that it meant.
-  if (says.kind === "dealt" && to.configurationDigest !== says.configuration)
+  // After a refounding, the epoch number in the message may denote a different epoch.
+  if (body.kind === "dealt" && recipients.configurationDigest !== body.configuration)
     return notProven("the share was meant for other writers");
-  const by = writer.blockKey;
-  if (!isWordSigned(word, { by, verifier, group: network.group }))
-    return notProven("the writer did not sign this");
-  if (isWordTrue(word, { by, to: to.configuration })) return notProven("what it signed is true");
+  const key = writer.blockKey;
+  if (!isWordSigned(message, { by: key, verifier, group: network.group }))
+    return notProven("the writer did not sign this message");
+  if (isWordTrue(message, { by: key, to: recipients.configuration }))
+    return notProven("the signed message is valid");
   return ok({
     culprit: writer.nodeKey,
-    offence: `${writer.nodeKey} ${word.about} ${says.kind}`,
-    detail: `${writer.name} signed a false proof about its share in the key of an embargo`,
+    offence: `${writer.nodeKey} ${message.about} ${body.kind}`,
+    detail: `${writer.name} signed a false proof about its share of an embargo's key`,
   });
 }
 
-function falsePart({ word, about }: Of<"false-part">, court: Trial): Result<Found> {
-  const { newest, verifier, ordered } = court;
-  if (!knowsJointKeys(newest, ordered)) return notProven("there were no joint keys then");
-  if (isDkgMessage(word) && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
-  const speaker = ({ epoch, place }: SignedJointWord): Network["writers"][number] | undefined =>
-    epochOf(newest, epoch)?.writers[place - 1];
-  const isSigned = (one: SignedJointWord): boolean => {
-    const writer = epochOf(newest, one.epoch)?.configuration.members[one.place - 1];
-    const keys = writer === undefined ? [] : signingKeysOf(one, writer);
-    return keys.some((by) => isJointWordSigned(one, { by, verifier, group: newest.group }));
+function verifyFalseKeyShare(
+  { word: message, about }: EvidenceOfKind<"false-part">,
+  context: OffenceContext,
+): Result<Finding> {
+  const { newest, verifier, ordered } = context;
+  if (!knowsJointKeys(newest, ordered))
+    return notProven("the network did not support threshold keys at that time");
+  if (isDkgMessage(message) && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
+  const sender = ({
+    epoch,
+    place: holderIndex,
+  }: SignedJointWord): Network["writers"][number] | undefined =>
+    epochOf(newest, epoch)?.writers[holderIndex - 1];
+  const isSigned = (signed: SignedJointWord): boolean => {
+    const writer = epochOf(newest, signed.epoch)?.configuration.members[signed.place - 1];
+    const keys = writer === undefined ? [] : signingKeysOf(signed, writer);
+    return keys.some((key) =>
+      isJointWordSigned(signed, { by: key, verifier, group: newest.group }),
+    );
   };
   const configurationOf = (digest: Digest): EpochConfiguration | undefined =>
     lineageOf(newest).find(({ configuration }) => configurationDigest(configuration) === digest)
       ?.configuration;
-  if (!isSigned(word)) return notProven("the writer did not sign this");
-  const liar = liarAbout(word, about, { isSigned, configurationOf });
-  const writer = liar && speaker(liar);
-  if (liar === undefined || writer === undefined) return notProven("what it signed is true");
+  if (!isSigned(message)) return notProven("the writer did not sign this message");
+  const faulty = liarAbout(message, about, { isSigned, configurationOf });
+  const writer = faulty && sender(faulty);
+  if (faulty === undefined || writer === undefined) return notProven("the signed message is valid");
   return ok({
     culprit: writer.nodeKey,
-    offence: `${writer.nodeKey} ${liar.key} ${liar.round} ${liar.says.kind}`,
-    detail: `${writer.name} lied about its share in the joint key ${liar.key}`,
+    offence: `${writer.nodeKey} ${faulty.key} ${faulty.round} ${faulty.says.kind}`,
+    detail: `${writer.name} signed a false message about its share of the threshold key ${faulty.key}`,
   });
 }
 
-function doubleSplit(evidence: Of<"double-split">, { network, verifier }: Court): Result<Found> {
+function verifyDoubleSplit(
+  evidence: EvidenceOfKind<"double-split">,
+  { network, verifier }: Court,
+): Result<Finding> {
   const { author, size } = evidence;
   const writer = network.writers[author];
   if (writer === undefined) return notProven("no such writer");
-  const proves = areSignedTwins(evidence, ({ body, signature }) => {
+  const isProven = areSignedTwins(evidence, ({ body, signature }) => {
     const identity = splitIdentity({ group: network.group, size }, body);
     return verifier.verify(writer.nodeKey, signingBytes("split", identity), signature);
   });
-  if (!proves) return notProven("the writer did not join two different groups");
+  if (!isProven) return notProven("the writer did not join two different groups");
   assert(evidence.first.body !== evidence.second.body, "joining one group twice is no offence");
   return ok({
     culprit: writer.nodeKey,

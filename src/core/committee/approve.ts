@@ -28,41 +28,41 @@ export interface SignedBy extends PlannedChange {
   readonly signers: readonly PublicKey[];
 }
 
-/** What became of a change with further signatures. */
+/** The outcome of adding signatures to a change. */
 export type Approved =
   | { readonly kind: "waits"; readonly membership: Membership; readonly missing: number }
   | { readonly kind: "decided"; readonly membership: Membership }
-  /** Enough administrators signed it, but it is impossible. */
+  /** Enough administrators signed it, but it cannot be applied. */
   | { readonly kind: "refused"; readonly membership: Membership; readonly fault: Fault };
 
 /**
  * Adds verified signatures to a change. Faults: NOT_ADMINISTRATOR, EXPIRED_CHANGE, KNOWN_SIGNATURE. While signatures
  * are missing, also TOO_FEW_SIGNATURES, TOO_MANY_PROPOSALS and those of {@link planFault}.
  */
-export function approve(before: Membership, signed: SignedBy, present: Present): Result<Approved> {
+export function approve(before: Membership, signed: SignedBy, context: Present): Result<Approved> {
   const { id, change, untilMs } = signed;
-  const { configuration, tsMs } = present;
+  const { configuration, tsMs } = context;
   const { administrators, threshold } = decidersOf(configuration, change);
   const waiting = unexpired(before.proposals, tsMs);
   const known = waiting.get(id);
-  const all = new Set([...(known?.signers ?? []), ...signed.signers]);
-  // At least one present administrator must sign. Signatures of future ones alone propose nothing.
-  const proposer = known?.proposer ?? administrators.find((key) => all.has(key));
+  const signers = new Set([...(known?.signers ?? []), ...signed.signers]);
+  // At least one current administrator must sign. Future administrators alone cannot propose a change.
+  const proposer = known?.proposer ?? administrators.find((key) => signers.has(key));
   if (proposer === undefined) return fail("NOT_ADMINISTRATOR", "no signer is an administrator");
-  if (!isInTime(untilMs, tsMs))
+  if (!isDeadlineValid(untilMs, tsMs))
     return fail("EXPIRED_CHANGE", "the deadline for signatures is past, or too far ahead");
-  if (known?.signers.size === all.size)
-    return fail("KNOWN_SIGNATURE", "all of these signed before");
-  const fault = planFault(before, change, present)?.error;
+  if (known?.signers.size === signers.size)
+    return fail("KNOWN_SIGNATURE", "all of these keys have already signed the change");
+  const fault = planFault(before, change, context)?.error;
   const proposals = new Map(waiting);
-  const missing = missingSignatures(configuration, change, all);
+  const missing = missingSignatures(configuration, change, signers);
   if (missing > 0) {
     const reason = fault ?? waitFault(proposals, signed, proposer);
     if (reason !== undefined) return fail(reason.code, reason.detail);
-    proposals.set(id, { change, nonce: signed.nonce, proposer, signers: all, untilMs });
+    proposals.set(id, { change, nonce: signed.nonce, proposer, signers, untilMs });
     return ok({ kind: "waits", membership: { ...before, proposals }, missing });
   }
-  assert(all.size >= threshold, "enough administrators decide");
+  assert(signers.size >= threshold, "enough administrators decide");
   proposals.delete(id);
   const membership = { ...before, proposals };
   return ok(
@@ -70,7 +70,7 @@ export function approve(before: Membership, signed: SignedBy, present: Present):
   );
 }
 
-function isInTime(untilMs: number, tsMs: number): boolean {
+function isDeadlineValid(untilMs: number, tsMs: number): boolean {
   return untilMs > tsMs && untilMs <= tsMs + limits.proposalMs;
 }
 
@@ -80,17 +80,17 @@ function waitFault(
   { id, change }: PlannedChange,
   proposer: PublicKey,
 ): Fault | undefined {
-  // A waiting change adds nothing to the log, so releases that ignore upgrades would differ without noticing.
+  // A waiting change adds nothing to the log, so releases that ignore upgrades would diverge without noticing.
   if (change.kind === "upgrade")
     return {
       code: "TOO_FEW_SIGNATURES",
       detail: "an upgrade is ordered only with all its signatures",
     };
-  const own = [...proposals.values()].filter((one) => one.proposer === proposer);
+  const own = [...proposals.values()].filter((proposal) => proposal.proposer === proposer);
   if (proposals.has(id) || own.length < limits.proposalsPerAdministratorMax) return undefined;
   return {
     code: "TOO_MANY_PROPOSALS",
-    detail: "too many of this administrator's changes wait for others",
+    detail: "too many of this administrator's changes are waiting for more signatures",
   };
 }
 
@@ -99,8 +99,8 @@ function unexpired(proposals: Membership["proposals"], tsMs: number): Membership
 }
 
 /**
- * The keys that decide a change, and how many of them must sign. A network without administrators must be able to get
- * fixes too: a quorum of its writers decides an upgrade, with their node keys.
+ * The keys that approve a change, and how many of them must sign. A network without administrators must be able to get
+ * fixes too: a quorum of its writers approves an upgrade, with their node keys.
  */
 export function decidersOf(
   configuration: EpochConfiguration,
@@ -119,41 +119,42 @@ export function missingSignatures(
 ): number {
   const { administrators, threshold } = decidersOf(configuration, change);
   assert(administrators.length === 0 || threshold <= administrators.length, "enough can sign");
-  const count = (of: readonly PublicKey[]): number => of.filter((key) => signers.has(key)).length;
-  const old = Math.max(0, threshold - count(administrators));
-  if (change.kind !== "administrators") return old;
-  return old + Math.max(0, change.threshold - count(change.administrators));
+  const count = (keys: readonly PublicKey[]): number =>
+    keys.filter((key) => signers.has(key)).length;
+  const missingCurrent = Math.max(0, threshold - count(administrators));
+  if (change.kind !== "administrators") return missingCurrent;
+  return missingCurrent + Math.max(0, change.threshold - count(change.administrators));
 }
 
-/** Why a change cannot join the planned ones: BAD_CHANGE, TOO_MANY_PLANNED, GENESIS_*, or the algorithm's fault. */
+/** Why a change cannot be planned: BAD_CHANGE, TOO_MANY_PLANNED, GENESIS_*, or the algorithm's fault. */
 function planFault(
   before: Membership,
   change: CommitteeChange,
-  present: Present,
+  context: Present,
 ): { readonly error: Fault } | undefined {
   if (change.kind === "withdraw") return withdrawFault(before, change.id);
   if (isAtOnce(change)) return undefined;
-  const detail = changeFault(change, present);
+  const detail = changeFault(change, context);
   if (detail !== undefined) return { error: { code: "BAD_CHANGE", detail } };
   const id = "" as Digest;
   const planned = [...before.planned, { id, change }];
   if (planned.length > limits.plannedChangesMax)
     return { error: { code: "TOO_MANY_PLANNED", detail: "too many changes are planned already" } };
-  // Checked as if all joining hosts were ready. Changes about those that are not wait for a later epoch.
-  const next = nextEpoch({ ...before, planned }, { ...present, isEverybodyReady: true });
+  // Checked as if all joining hosts were ready. A change about one that is not ready waits for a later epoch.
+  const next = nextEpoch({ ...before, planned }, { ...context, isEverybodyReady: true });
   if (!next.ok) return next;
   const error = next.value.impossible.get(id);
   return error && { error };
 }
 
 function withdrawFault(before: Membership, id: Digest): { readonly error: Fault } | undefined {
-  const isThere = before.proposals.has(id) || before.planned.some((one) => one.id === id);
-  if (isThere) return undefined;
-  return { error: { code: "BAD_CHANGE", detail: "nothing of that name is proposed or planned" } };
+  const exists = before.proposals.has(id) || before.planned.some((planned) => planned.id === id);
+  if (exists) return undefined;
+  return { error: { code: "BAD_CHANGE", detail: "no change with that id is proposed or planned" } };
 }
 
 /** Algorithms that a change may select. The list is fixed: all hosts must decide alike, whatever else they support. */
-const orderable: readonly string[] = ["dag", "pbft", "collector"];
+const selectableAlgorithms: readonly string[] = ["dag", "pbft", "collector"];
 
 function changeFault(
   change: CommitteeChange,
@@ -161,17 +162,18 @@ function changeFault(
 ): string | undefined {
   if (change.kind === "upgrade" && change.version <= protocol)
     return `the network runs protocol version ${protocol} already`;
-  const found = change.kind === "describe" ? change : joinerOf(change);
-  if (found !== undefined) return addressFault(found);
+  const addresses = change.kind === "describe" ? change : joinerOf(change);
+  if (addresses !== undefined) return addressFault(addresses);
   if (change.kind === "rule") {
     const { algorithm } = change.consensus;
-    return algorithm === configuration.consensus.algorithm || orderable.includes(algorithm)
+    return algorithm === configuration.consensus.algorithm ||
+      selectableAlgorithms.includes(algorithm)
       ? undefined
       : `there is no algorithm ${JSON.stringify(algorithm)}`;
   }
   if (change.kind === "length") return lengthFault(change.lengthMs);
   if (change.kind !== "administrators") return undefined;
   if (change.administrators.length === 0)
-    return "without an administrator nothing could ever be changed again";
+    return "at least one administrator is required, or nothing could be changed again";
   return administratorsFault(change.administrators, change.threshold);
 }

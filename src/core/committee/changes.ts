@@ -31,21 +31,21 @@ import {
 } from "./member.ts";
 import { type Upgrade, upgradeFields, upgradeShape } from "./upgrade.ts";
 
-/** An existing key whose owner gives it to the writers. */
-interface BroughtKey {
+/** An existing key that its owner imports as a threshold key. */
+interface ImportedKey {
   /** When it was created, POSIX seconds. */
   readonly createdS: number;
   /** The encoded dealing: a share for each writer. */
   readonly dealt: Uint8Array;
-  /** The 8 bytes by which minisign and signify find it, if it is from there. */
+  /** The 8-byte key id, if the key comes from minisign or signify. */
   readonly number?: Uint8Array | undefined;
 }
 
-/** A change that administrators decide. As many of them must sign it as their threshold says. */
+/** A change that administrators approve. A threshold of them must sign it. */
 export type CommitteeChange =
   | { readonly kind: "add"; readonly join: JoinRequest }
   | { readonly kind: "remove"; readonly nodeKey: PublicKey }
-  /** Another host takes the place of a writer. */
+  /** Another host replaces a writer. */
   | { readonly kind: "replace"; readonly nodeKey: PublicKey; readonly join: JoinRequest }
   /** New addresses and labels of a writer. */
   | {
@@ -83,23 +83,25 @@ export type CommitteeChange =
       readonly evidence: Digest;
       readonly reason: string;
     }
-  /** The writers make a key that they hold together; or they get one from its owner, who deals it to them. */
+  /**
+   * Creates a threshold key: by distributed key generation (DKG), or from an owner who deals shares of an existing key.
+   */
   | {
       readonly kind: "joint-key";
       readonly name: string;
-      /** The encoded dealing of an existing key, and when that was created, POSIX seconds. */
-      readonly brought?: BroughtKey | undefined;
+      /** Set if an existing key is imported. */
+      readonly brought?: ImportedKey | undefined;
       /** Creates the key once a quorum has confirmed its shares, without waiting for all. From protocol version 2 on. */
       readonly allowsAbsent?: true;
     }
-  /** The next epoch executes by another protocol version. */
+  /** The next epoch runs another protocol version. */
   | Upgrade
   /** Drops a proposed or planned change. */
   | { readonly kind: "withdraw"; readonly id: Digest }
   /** Ends the epoch, with all planned changes, as soon as its writers have announced fresh keys or had time to. */
   | { readonly kind: "end-epoch" };
 
-/** Whether a change takes effect at once, and not with the next epoch. */
+/** Whether a change takes effect immediately, and not with the next epoch. */
 export function isAtOnce(
   change: CommitteeChange,
 ): change is Extract<CommitteeChange, { kind: "grant" | "pardon" | "joint-key" }> {
@@ -119,7 +121,7 @@ export interface ChangeRecord {
 /** The form in which a change is signed and ordered. */
 export function changeRecordValue({ group, nonce, untilMs, change }: ChangeRecord): Value {
   assert(nonce.length === 32, "a nonce is 16 bytes");
-  assert(untilMs < 2 ** 48, "readers accept the deadline");
+  assert(untilMs < 2 ** 48, "decoders accept the deadline");
   return [fromHex(group), fromHex(nonce), untilMs, changeValue(change)];
 }
 
@@ -152,9 +154,13 @@ export function changeValue(change: CommitteeChange): Value {
     case "length":
       return [10, change.lengthMs];
     case "joint-key": {
-      const { name, brought } = change;
-      const of = brought && [brought.createdS, brought.dealt, brought.number ?? null];
-      return [11, name, of ?? null, ...(change.allowsAbsent ? [true] : [])];
+      const { name, brought: imported } = change;
+      const importedValue = imported && [
+        imported.createdS,
+        imported.dealt,
+        imported.number ?? null,
+      ];
+      return [11, name, importedValue ?? null, ...(change.allowsAbsent ? [true] : [])];
     }
     case "upgrade":
       return [12, ...upgradeFields(change)];
@@ -163,23 +169,23 @@ export function changeValue(change: CommitteeChange): Value {
 
 const address = text(limits.hostAddressMax);
 
-const broughtShape: Shape<BroughtKey> = (value, what) => {
+const importedKeyShape: Shape<ImportedKey> = (value, what) => {
   const [createdS, dealt, number] = fields(3)(value, what);
-  const known = optional(exactBytes(8))(number, `${what}.number`) ?? undefined;
+  const keyId = optional(exactBytes(8))(number, `${what}.number`) ?? undefined;
   return {
-    ...(known === undefined ? {} : { number: known }),
+    ...(keyId === undefined ? {} : { number: keyId }),
     createdS: natural(2 ** 32 - 1)(createdS, `${what}.createdS`),
     dealt: bytes(limits.messageBytesMax / 2)(dealt, `${what}.dealt`),
   };
 };
 
-function ruleShape(named: Shape<NamedConsensus>): Shape<CommitteeChange> {
+function ruleShape(algorithmShape: Shape<NamedConsensus>): Shape<CommitteeChange> {
   return (value, what) => {
     const [, faults, consensus] = fields(3)(value, what);
     return {
       kind: "rule",
       faults: faultsShape(faults, `${what}.faults`),
-      consensus: named(consensus, `${what}.consensus`),
+      consensus: algorithmShape(consensus, `${what}.consensus`),
     };
   };
 }
@@ -252,12 +258,16 @@ const changeShapes: readonly Shape<CommitteeChange>[] = [
     lengthMs: natural(limits.epochLengthMsMax)(fields(2)(value, what)[1], `${what}.lengthMs`),
   }),
   (value, what) => {
-    const [, name, brought, allowsAbsent] = fields(3, 1)(value, what);
+    const [, name, imported, allowsAbsent] = fields(3, 1)(value, what);
     require(allowsAbsent === undefined || allowsAbsent === true, `${what}.allowsAbsent is true`);
-    const from = optional(broughtShape)(brought, `${what}.brought`) ?? undefined;
-    const named = text(limits.treeNameBytesMax)(name, `${what}.name`);
-    const key = { kind: "joint-key", name: named, ...(allowsAbsent && { allowsAbsent }) } as const;
-    return from === undefined ? key : { ...key, brought: from };
+    const importedKey = optional(importedKeyShape)(imported, `${what}.brought`) ?? undefined;
+    const keyName = text(limits.treeNameBytesMax)(name, `${what}.name`);
+    const key = {
+      kind: "joint-key",
+      name: keyName,
+      ...(allowsAbsent && { allowsAbsent }),
+    } as const;
+    return importedKey === undefined ? key : { ...key, brought: importedKey };
   },
   upgradeShape,
 ];
@@ -280,36 +290,36 @@ export const changeRecordShape: Shape<ChangeRecord> = (value, what) => {
   };
 };
 
-/** The last time that a date can show, POSIX milliseconds. */
+/** The latest time that a `Date` can represent, POSIX milliseconds. */
 const lastDateMs = 8.64e15;
-assert(2 ** 48 <= lastDateMs, "a date can show the end of every grant");
+assert(2 ** 48 <= lastDateMs, "a Date can represent the end of every grant");
 
-function conditions({
+function grantConditions({
   publishers,
   needs,
   untilMs,
 }: Extract<CommitteeChange, { kind: "grant" }>): string {
-  const together = needs > 1 ? `, ${needs} of ${publishers.length} keys together` : "";
-  return untilMs === undefined ? together : `${together}, until ${new Date(untilMs).toISOString()}`;
+  const signers = needs > 1 ? `, ${needs} of ${publishers.length} keys together` : "";
+  return untilMs === undefined ? signers : `${signers}, until ${new Date(untilMs).toISOString()}`;
 }
 
-/** Keys as users see them: enough digits that nobody can make another key with the same ones. */
+/** Keys as users see them: enough digits that nobody can generate another key with the same prefix. */
 const shortKeys = (keys: readonly PublicKey[]): string =>
   keys.map((key) => key.slice(0, 16)).join(", ");
 
-/** Describes a change to users, in one line. Administrators decide by it, so it names every key that gains or loses. */
+/** Describes a change in one line. Administrators approve what they read here, so it names every affected key. */
 export function changeText(change: CommitteeChange): string {
-  return textOf(change).replaceAll(/\s+/g, " ");
+  return describeChange(change).replaceAll(/\s+/g, " ");
 }
 
-function keyText(change: Extract<CommitteeChange, { kind: "joint-key" }>): string {
+function thresholdKeyText(change: Extract<CommitteeChange, { kind: "joint-key" }>): string {
   const absent = change.allowsAbsent ? ", without absent writers" : "";
   return change.brought === undefined
-    ? `the writers make a key together: ${change.name}${absent}`
-    : `the writers get the key of ${change.name} from its owner${absent}`;
+    ? `create the threshold key ${change.name}${absent}`
+    : `import the threshold key ${change.name} from its owner${absent}`;
 }
 
-function textOf(change: CommitteeChange): string {
+function describeChange(change: CommitteeChange): string {
   switch (change.kind) {
     case "add":
       return `add ${change.join.member.name} (${change.join.member.nodeKey.slice(0, 16)})`;
@@ -325,10 +335,10 @@ function textOf(change: CommitteeChange): string {
       return `${change.threshold} of ${change.administrators.length} administrators: ${shortKeys(change.administrators)}`;
     case "grant":
       return change.trees.length === 0
-        ? `take all rights from ${shortKeys(change.publishers)}`
-        : `${change.name} (${shortKeys(change.publishers)}) may write ${change.trees.join(", ")}${conditions(change)}`;
+        ? `revoke all rights of ${shortKeys(change.publishers)}`
+        : `${change.name} (${shortKeys(change.publishers)}) may write ${change.trees.join(", ")}${grantConditions(change)}`;
     case "joint-key":
-      return keyText(change);
+      return thresholdKeyText(change);
     case "upgrade":
       return `upgrade to protocol version ${change.version}, which needs smalti ${change.release} or later`;
     case "pardon":

@@ -67,25 +67,28 @@ export function consensusValue({ algorithm, parameters }: NamedConsensus): Value
 /** Longest parameters of an algorithm, in characters of JSON. */
 const parametersMax = 4096;
 
-function consensusWithin(max: number): Shape<NamedConsensus> {
+function boundedConsensusShape(max: number): Shape<NamedConsensus> {
   return (value, what) => {
     const [algorithm, parameters] = fields(2)(value, what);
     const json = text(max)(parameters, `${what}.parameters`);
     return {
       algorithm: text(64)(algorithm, `${what}.algorithm`),
-      parameters: parsed(json, `${what}.parameters`),
+      parameters: parseJson(json, `${what}.parameters`),
     };
   };
 }
 
 /** Reads an algorithm in a message or a configuration. */
-export const consensusShape: Shape<NamedConsensus> = consensusWithin(parametersMax);
-/** Reads a proposed algorithm in the state. JSON can grow when it is written again: `1e20,` becomes 22 characters. */
-export const storedConsensusShape: Shape<NamedConsensus> = consensusWithin(5 * parametersMax);
+export const consensusShape: Shape<NamedConsensus> = boundedConsensusShape(parametersMax);
+/**
+ * Reads a proposed algorithm in the state. JSON can grow when it is serialised again: `1e20,` becomes 22 characters.
+ */
+export const storedConsensusShape: Shape<NamedConsensus> = boundedConsensusShape(5 * parametersMax);
 
 /**
- * The configuration in a form that can be read back. Up to three writers that tolerate no fault run with defaults if
- * their algorithm refuses the approved parameters. If those have grown too long, the configuration names the defaults.
+ * Returns the configuration in a form that can be decoded again. Up to three writers that tolerate no fault run with
+ * defaults if their algorithm refuses the approved parameters. If those have grown too long, the configuration names
+ * the defaults.
  */
 export function readable(
   configuration: EpochConfiguration,
@@ -96,7 +99,7 @@ export function readable(
   return { ...configuration, consensus: { ...consensus, parameters } };
 }
 
-function parsed(json: string, what: string): unknown {
+function parseJson(json: string, what: string): unknown {
   let value: unknown;
   try {
     value = JSON.parse(json);
@@ -116,8 +119,8 @@ export const faultsShape: Shape<FaultBudget> = (value, what) => {
 
 /** Reads {@link configurationValue}. */
 export const configurationShape: Shape<EpochConfiguration> = (value, what) => {
-  const [epoch, faults, consensus, members, ...deciding] = fields(7)(value, what);
-  const [administrators, threshold, lengthMs] = deciding;
+  const [epoch, faults, consensus, members, ...rest] = fields(7)(value, what);
+  const [administrators, threshold, lengthMs] = rest;
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     faults: faultsShape(faults, `${what}.faults`),
@@ -144,7 +147,7 @@ export function configurationDigest(
 assert(limits.epochsMax < 2 ** 32, "plans and opinions can name every epoch");
 assert(limits.committeeWritersMax <= 65_536, "every writer has an index of 16 bits");
 
-/** Whether a committee tolerates no fault, and is too small to tolerate a liar. */
+/** Whether a committee tolerates no fault, and is too small to tolerate a Byzantine writer. */
 export function isFractionBudget({ n, f, c, k }: FaultBudget): boolean {
   return f + c + k === 0 && faultsTolerated(n) === 0;
 }
@@ -158,7 +161,7 @@ export function checkedConfiguration(
   if (faults.n !== members.length)
     return fail(
       "GENESIS_COUNT",
-      `the rule is for ${faults.n} writers, the list has ${members.length}`,
+      `the fault budget is for ${faults.n} writers, but the list has ${members.length}`,
     );
   if (members.length < 1 || members.length > limits.committeeWritersMax)
     return fail("GENESIS_COUNT", `a committee has 1 to ${limits.committeeWritersMax} writers`);
@@ -168,18 +171,18 @@ export function checkedConfiguration(
     lengthFault(lengthMs);
   if (fault !== undefined) return fail("GENESIS_KEYS", fault);
   if (encodeConfiguration(configuration).length > limits.configurationBytesMax)
-    return fail("GENESIS_COUNT", "addresses and labels of the writers are too long together");
+    return fail("GENESIS_COUNT", "addresses and labels of the writers are too long in total");
   const algorithm = algorithms.find(({ name }) => name === consensus.algorithm);
   if (algorithm !== undefined) {
     const configured = algorithm.configure(consensus.parameters, faults);
-    // A group that is left after a split may be too small to tolerate any fault. It continues all the same.
-    const isFraction = epoch > 0 && isFractionBudget(faults);
-    return configured.ok || !isFraction ? configured : algorithm.configureFraction(faults);
+    // A group that remains after a split may be too small to tolerate any fault. It continues nevertheless.
+    const isIntolerant = epoch > 0 && isFractionBudget(faults);
+    return configured.ok || !isIntolerant ? configured : algorithm.configureFraction(faults);
   }
   const known = algorithms.map(({ name }) => name).join(", ");
   return fail(
     "GENESIS_CONSENSUS",
-    `this program knows no algorithm ${JSON.stringify(consensus.algorithm)}; it has: ${known}`,
+    `unknown algorithm ${JSON.stringify(consensus.algorithm)}; this release supports: ${known}`,
   );
 }
 
@@ -187,15 +190,15 @@ assert(limits.epochLengthMsMin > limits.epochEndingMs, "an epoch lasts longer th
 
 /** Why an epoch cannot have this length. Its writers need time to renew their keys before it ends. */
 export function lengthFault(lengthMs: number): string | undefined {
-  const isLong = lengthMs >= limits.epochLengthMsMin && lengthMs <= limits.epochLengthMsMax;
-  return lengthMs === 0 || isLong
+  const isInRange = lengthMs >= limits.epochLengthMsMin && lengthMs <= limits.epochLengthMsMax;
+  return lengthMs === 0 || isInRange
     ? undefined
-    : `an epoch lasts a minute to ten years, or until somebody ends it; not ${lengthMs} ms`;
+    : `an epoch lasts a minute to ten years, or until administrators end it; got ${lengthMs} ms`;
 }
 
 assert(limits.administratorsMax <= limits.grantsMax, "new administrators fit a configuration");
 
-/** Why these administrators cannot decide. An empty list is valid: what needs administrators then never changes. */
+/** Why this list of administrators is invalid. An empty list is valid: changes that need them are then impossible. */
 export function administratorsFault(
   administrators: readonly PublicKey[],
   threshold: number,
@@ -204,11 +207,11 @@ export function administratorsFault(
     return `a network has at most ${limits.administratorsMax} administrators`;
   if (!administrators.every(isSoundKey)) return "a key is of small order and proves nothing";
   if (new Set(administrators).size !== administrators.length)
-    return "administrators have distinct keys";
+    return "administrators must have distinct keys";
   if (administrators.length === 0) return undefined;
   return threshold >= 1 && threshold <= administrators.length
     ? undefined
-    : `${threshold} of ${administrators.length} administrators can never sign together`;
+    : `a threshold of ${threshold} is impossible with ${administrators.length} administrators`;
 }
 
 /** Fault budget and algorithm parameters of the committee if it had `n` writers. Faults: GENESIS_*, the algorithm's. */
@@ -223,19 +226,19 @@ export function resized(
   const algorithm = algorithms.find(({ name }) => name === consensus.algorithm);
   if (algorithm !== undefined && faults.f === 0) {
     const budget = { n, f: faultsTolerated(n), c: 0, k: 0 };
-    const fraction = algorithm.configureFraction(budget);
-    if (!fraction.ok) return fraction;
-    const { parameters } = fraction.value;
+    const configuredSmall = algorithm.configureFraction(budget);
+    if (!configuredSmall.ok) return configuredSmall;
+    const { parameters } = configuredSmall.value;
     return ok({ consensus: { algorithm: algorithm.name, parameters }, faults: budget });
   }
   const configured = algorithm?.configure(consensus.parameters, faults);
   if (configured === undefined || !configured.ok)
-    return fail("GENESIS_CONSENSUS", "the present algorithm is not known here");
-  const other = configured.value.resize(n);
-  if (!other.ok) return other;
+    return fail("GENESIS_CONSENSUS", "this release does not support the current algorithm");
+  const resizedBudget = configured.value.resize(n);
+  if (!resizedBudget.ok) return resizedBudget;
   const { algorithm: name } = consensus;
-  const { budget, parameters } = other.value;
+  const { budget, parameters } = resizedBudget.value;
   assert(budget.n === n, "the budget is for the new size");
-  assert(budget.f <= faultsTolerated(n), "fewer than a third of the writers may lie");
+  assert(budget.f <= faultsTolerated(n), "fewer than a third of the writers may be Byzantine");
   return ok({ consensus: { algorithm: name, parameters }, faults: budget });
 }

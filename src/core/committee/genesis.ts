@@ -35,7 +35,7 @@ import type { Writer } from "./writer.ts";
 export interface Genesis {
   /** A label for users; part of the identity. */
   readonly name: string;
-  /** Time at which the order's clock starts, POSIX milliseconds. */
+  /** Order time at which the network starts, POSIX milliseconds. */
   readonly timeMs: number;
   readonly faults: FaultBudget;
   /** The consensus algorithm and its parameters. */
@@ -48,9 +48,12 @@ export interface Genesis {
   readonly epochMs?: number | undefined;
   /** Protocol version of the first epoch; `undefined` means 1. */
   readonly protocol?: number | undefined;
-  /** Whether a network at protocol version 1 takes embargoes from its beginning. 72dbc73 cannot read such a genesis. */
+  /**
+   * Whether a network at protocol version 1 accepts embargoes from its start. Release 72dbc73 cannot read such a
+   * genesis.
+   */
   readonly embargoes?: true | undefined;
-  /** Whether its writers may hold keys together from the beginning. */
+  /** Whether it supports threshold keys from its start. */
   readonly jointKeys?: true | undefined;
   readonly publishers: readonly {
     readonly key: PublicKey;
@@ -61,7 +64,7 @@ export interface Genesis {
   }[];
 }
 
-/** A checked network in one epoch: everything that other rooms need to know about it. */
+/** A validated network in one epoch: everything that other modules need to know about it. */
 export interface Network {
   readonly genesis: Genesis;
   /** Identity of the network in all its epochs: hash of the genesis without hints, or of the split that founded it. */
@@ -113,8 +116,12 @@ interface Refounded {
 /** The network and all its predecessors, through epochs and splits, oldest first. */
 export function lineageOf(network: Network): readonly Network[] {
   const lineage: Network[] = [];
-  for (let one: Network | undefined = network; one !== undefined; one = one.parent?.network)
-    lineage.unshift(one);
+  for (
+    let ancestor: Network | undefined = network;
+    ancestor !== undefined;
+    ancestor = ancestor.parent?.network
+  )
+    lineage.unshift(ancestor);
   assert(lineage.at(-1) === network, "the newest network comes last");
   return lineage;
 }
@@ -122,17 +129,17 @@ export function lineageOf(network: Network): readonly Network[] {
 /** The same group in its first epoch. If it has a `parent` there, it split from that network. */
 export function firstEpochOf(network: Network): Network {
   const { group } = network;
-  const first = lineageOf(network).find((one) => one.group === group) ?? network;
+  const first = lineageOf(network).find((ancestor) => ancestor.group === group) ?? network;
   assert(first.epoch === 0, "every group begins with epoch 0");
   return first;
 }
 
-/** Whether all hosts of a network know embargoes by now: older releases would compute another state. */
+/** Whether all hosts of a network support embargoes by now: older releases would compute another state. */
 export function knowsEmbargoes({ genesis }: Pick<Network, "genesis">, at: RuleContext): boolean {
   return genesis.embargoes === true || hasDatedRule("embargoesMs", at);
 }
 
-/** Whether all hosts of a network know threshold keys by now. */
+/** Whether all hosts of a network support threshold keys by now. */
 export function knowsJointKeys({ genesis }: Pick<Network, "genesis">, at: RuleContext): boolean {
   return genesis.jointKeys === true || hasDatedRule("jointKeysMs", at);
 }
@@ -140,7 +147,7 @@ export function knowsJointKeys({ genesis }: Pick<Network, "genesis">, at: RuleCo
 /** An epoch that administrators began because the previous committee was lost. */
 export interface Refounding {
   readonly epoch: number;
-  /** Size of the log, and the last batch, from which the network went on. What followed them before is void. */
+  /** Size of the log, and the last batch, from which the network continued. Whatever had followed them is void. */
   readonly size: number;
   readonly commit: NetworkParent["at"]["commit"];
 }
@@ -157,23 +164,25 @@ export function refoundingsOf(network: Network): readonly Refounding[] {
 /** The same group in the given epoch; `undefined` if it has not reached it. */
 export function epochOf(network: Network, epoch: number): Network | undefined {
   const { group } = network;
-  return lineageOf(network).find((one) => one.group === group && one.epoch === epoch);
+  return lineageOf(network).find(
+    (ancestor) => ancestor.group === group && ancestor.epoch === epoch,
+  );
 }
 
 /** Checks a genesis. Faults: GENESIS_*, and those of the algorithm that it names (for the dag: RULE_*). */
 export function networkOf(genesis: Genesis, algorithms: readonly Algorithm[]): Result<Network> {
   const { writers: members, faults, consensus, administrators, timeMs: startMs } = genesis;
   const { threshold = 1, epochMs: lengthMs = 0 } = genesis;
-  const deciding = { administrators, threshold, lengthMs };
-  const configuration = { epoch: 0, faults, consensus, members, ...deciding };
+  const governance = { administrators, threshold, lengthMs };
+  const configuration = { epoch: 0, faults, consensus, members, ...governance };
   const configured = checkedConfiguration(configuration, algorithms);
   if (!configured.ok) return configured;
   const fault = genesisFault(genesis);
   if (fault !== undefined) return fail("GENESIS_KEYS", fault);
   assert(2 * quorumOf(faults) > faults.n + faults.f, "two quorums share a correct writer");
   const group = taggedDigest("genesis", genesisBytes(genesis, configured.value));
-  const of = { genesis, group, startMs, algorithms, configuration };
-  return ok(buildNetwork(of, configured.value));
+  const fields = { genesis, group, startMs, algorithms, configuration };
+  return ok(buildNetwork(fields, configured.value));
 }
 
 /** The configuration of the next epoch, and where it begins. */
@@ -197,16 +206,19 @@ export function successorOf(
   const { faults } = configuration;
   assert(2 * quorumOf(faults) > faults.n + faults.f, "two quorums share a correct writer");
   const parent = { network, at };
-  const of = { genesis, group, startMs: tsMs, algorithms, configuration, parent };
-  return ok(buildNetwork(of, configured.value));
+  const fields = { genesis, group, startMs: tsMs, algorithms, configuration, parent };
+  return ok(buildNetwork(fields, configured.value));
 }
 
 /** Builds the network of a checked configuration: of a genesis, of a later epoch, or of a group after a split. */
 export function buildNetwork(
-  of: Pick<Network, "genesis" | "group" | "startMs" | "parent" | "algorithms" | "configuration">,
+  fields: Pick<
+    Network,
+    "genesis" | "group" | "startMs" | "parent" | "algorithms" | "configuration"
+  >,
   configured: Configured,
 ): Network {
-  const { group, startMs, parent, configuration } = of;
+  const { group, startMs, parent, configuration } = fields;
   const { epoch, faults } = configuration;
   assert(configuration.members.length === faults.n, "the fault budget is for this committee");
   assert(
@@ -222,12 +234,12 @@ export function buildNetwork(
   const names = new Set(writers.map(({ name }) => name));
   assert(names.size === writers.length, "a name in a note stands for one cosigner");
   return {
-    genesis: of.genesis,
+    genesis: fields.genesis,
     group,
     epoch,
     configuration,
     configurationDigest: epoch === 0 ? undefined : configurationDigest(configuration),
-    algorithms: of.algorithms,
+    algorithms: fields.algorithms,
     startMs,
     faults,
     consensus: configured.protocolOf({
@@ -263,19 +275,19 @@ function genesisFault(genesis: Genesis): string | undefined {
   if (!publishers.every(({ key }) => isSoundKey(key)))
     return "a key is of small order and proves nothing";
   if (new Set(publishers.map((publisher) => publisher.key)).size !== publishers.length)
-    return "publishers have distinct keys";
+    return "publishers must have distinct keys";
   if (publishers.length > limits.publishersMax) return "too many publishers";
-  const isLong = publishers.some(
-    ({ name: one, trees }) =>
-      one.length > limits.treeNameBytesMax ||
+  const isTooLong = publishers.some(
+    ({ name: publisherName, trees }) =>
+      publisherName.length > limits.treeNameBytesMax ||
       trees.length > limits.grantsMax ||
       trees.some((pattern) => pattern.length > limits.grantBytesMax),
   );
   // The replicated state holds them: one that its decoder refuses would stop every host at its next start.
-  if (isLong) return "a publisher's name, its trees or a pattern of them are too long";
+  if (isTooLong) return "a publisher's name, its list of trees or a tree pattern is too long";
   return name.length > 0 && name.length <= 64
     ? undefined
-    : "the network's name has 1…64 characters";
+    : "the network's name must have 1 to 64 characters";
 }
 
 function genesisBytes(genesis: Genesis, { identity }: Configured): Uint8Array {

@@ -3,13 +3,13 @@ import type { EpochConfiguration } from "./configuration.ts";
 import { type LabelName, labelNames } from "./member.ts";
 
 /** Hosts that may fail together because they share the value of a label. */
-interface FailProne {
+interface FailProneSet {
   readonly label: LabelName;
   readonly value: string;
   readonly names: readonly string[];
 }
 
-const what: Readonly<Record<LabelName, string>> = {
+const labelDescriptions: Readonly<Record<LabelName, string>> = {
   operator: "operator",
   asn: "network (AS)",
   country: "country",
@@ -18,20 +18,20 @@ const what: Readonly<Record<LabelName, string>> = {
 
 /**
  * Lists why the committee's hosts may fail together, one sentence each. A fail-prone set of more than f writers breaks
- * the quorum system (`docs/protocol/epochs.md`). Members without any label are named too, unless nobody has one.
+ * the quorum system (`docs/protocol/epochs.md`). Members without any label are named too, unless no member has one.
  */
 export function independenceFaults({
   members,
   faults,
 }: Pick<EpochConfiguration, "members" | "faults">): readonly string[] {
   const { n, f } = faults;
-  assert(n > 3 * f, "fewer than a third of the writers may lie");
+  assert(n > 3 * f, "fewer than a third of the writers may be Byzantine");
   const sets = labelNames.flatMap((label) => failProneSets(members, label));
   const broken = sets
     .filter(({ names }) => names.length > f && n > 1)
     .map(({ label, value, names }) => {
-      const rest = names.length >= n - f ? "it alone is a quorum" : `f is ${f}`;
-      return `one ${what[label]} holds ${names.length} of ${n}: ${value} (${names.join(", ")}); ${rest}`;
+      const consequence = names.length >= n - f ? "it alone is a quorum" : `f is ${f}`;
+      return `one ${labelDescriptions[label]} holds ${names.length} of ${n}: ${value} (${names.join(", ")}); ${consequence}`;
     });
   const unlabelled = members.filter(({ labels = {} }) =>
     labelNames.every((label) => !labels[label]),
@@ -39,14 +39,14 @@ export function independenceFaults({
   const unknown =
     unlabelled.length === 0 || unlabelled.length === members.length
       ? []
-      : [`no label says how ${unlabelled.map(({ name }) => name).join(", ")} may fail`];
+      : [`cannot assess ${unlabelled.map(({ name }) => name).join(", ")}: no labels are set`];
   return [...broken, ...unknown];
 }
 
 function failProneSets(
   members: EpochConfiguration["members"],
   label: LabelName,
-): readonly FailProne[] {
+): readonly FailProneSet[] {
   const byValue = new Map<string, string[]>();
   for (const { name, labels = {} } of members) {
     const value = labels[label];

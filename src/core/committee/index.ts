@@ -1,3 +1,12 @@
+/**
+ * Committees and their reconfiguration (`docs/protocol/epochs.md`).
+ *
+ * Start with `genesis.ts`: `Network` is a validated network in one epoch, built from a `Genesis` and an
+ * `EpochConfiguration` of `Member`s. Administrators sign a `CommitteeChange` (`changes.ts`), `approve.ts` counts their
+ * signatures, and `membership.ts` computes the next epoch from the approved changes. `upgrade.ts` covers protocol
+ * versions, and `independence.ts` finds members that may fail together.
+ */
+
 export { approve, decidersOf, missingSignatures } from "./approve.ts";
 export {
   type ChangeRecord,

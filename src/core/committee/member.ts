@@ -32,7 +32,7 @@ export interface Member {
   readonly cosignKey: PublicKey;
   /** `host:port` of its links. In a genesis from before epochs only a hint, not part of the network's identity. */
   readonly address: string;
-  /** Base URL of its HTTP service. Likewise. */
+  /** Base URL of its HTTP service. In such a genesis, it too is only a hint. */
   readonly http: string;
   readonly labels?: Labels;
 }
@@ -73,28 +73,33 @@ export function labelsValue(labels: Labels): Value {
 
 /** Reads {@link labelsValue}. */
 export const labelsShape: Shape<Labels> = (value, what) => {
-  const said = list(text(limits.labelMax), labelNames.length)(value, what);
+  const texts = list(text(limits.labelMax), labelNames.length)(value, what);
   return Object.fromEntries(
-    labelNames.flatMap((label, i) => (said[i] ? [[label, said[i]] as const] : [])),
+    labelNames.flatMap((label, i) => (texts[i] ? [[label, texts[i]] as const] : [])),
   );
 };
 
 const memberName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 assert(
   memberName.test("w".repeat(nameMax)) && !memberName.test("w".repeat(nameMax + 1)),
-  "a configuration has room for the longest name",
+  "the longest name fits a configuration",
 );
 
-/** Why these members are no committee. A duplicate key would count a writer twice (pitfall 36) or serve two roles. */
+/**
+ * Why these members are not a valid committee. A duplicate key would count a writer twice (pitfall 36) or serve two
+ * roles.
+ */
 export function membersFault(members: readonly Member[]): string | undefined {
   const keys = members.flatMap((member) => [member.nodeKey, member.blockKey, member.cosignKey]);
   if (new Set(keys).size !== keys.length)
-    return "every writer has three keys of its own, one a role";
+    return "every writer must have three keys of its own, one for each role";
   if (!keys.every(isSoundKey)) return "a key is of small order and proves nothing";
   if (new Set(members.map(({ name }) => name)).size !== members.length)
-    return "writers have distinct names";
-  const bad = members.find(({ name }) => !memberName.test(name));
-  return bad === undefined ? undefined : `${JSON.stringify(bad.name)} is not a writer's name`;
+    return "writers must have distinct names";
+  const misnamed = members.find(({ name }) => !memberName.test(name));
+  return misnamed === undefined
+    ? undefined
+    : `${JSON.stringify(misnamed.name)} is not a valid name for a writer`;
 }
 
 const isEndpoint = (text: string): boolean => {
@@ -126,7 +131,7 @@ function joinDigest(group: Digest, member: Member): Digest {
   return taggedDigest("join", encode([fromHex(group), memberValue(member)]));
 }
 
-/** Makes a request to join, signed with all three keys. */
+/** Creates a request to join, signed with all three keys. */
 export function signJoinRequest(
   group: Digest,
   member: Member,
@@ -138,12 +143,12 @@ export function signJoinRequest(
     keys.block.sign(bytes),
     keys.cosign.sign(bytes),
   ] as const;
-  const areWhole = possession.every(({ length }) => length === 64);
-  assert(areWhole, "an Ed25519 signature has 64 bytes");
+  const areComplete = possession.every(({ length }) => length === 64);
+  assert(areComplete, "an Ed25519 signature has 64 bytes");
   return { member, possession };
 }
 
-/** Whether all three keys of the member signed the request. So no host can claim the key of another one. */
+/** Whether all three keys of the member signed the request. This keeps a host from claiming another host's key. */
 export function isJoinRequestSigned(
   group: Digest,
   { member, possession }: JoinRequest,

@@ -28,9 +28,9 @@ export function membershipValue(membership: Membership): Value {
   const { planned, proposals, keys, ready, erased, transferred, endingMs, next } = membership;
   assert(planned.length <= limits.plannedChangesMax, "planned changes can be read back");
   assert(ready.size <= limits.plannedChangesMax, "a ready host has a planned change");
-  assert(keys.size <= writers, "each writer announces one pair of keys");
-  assert(erased.size <= writers, "each writer erases its keys once");
-  assert(transferred.size <= writers, "each writer names one snapshot");
+  assert(keys.size <= writersMax, "each writer announces one pair of keys");
+  assert(erased.size <= writersMax, "each writer erases its keys once");
+  assert(transferred.size <= writersMax, "each writer names one snapshot");
   assert(proposals.size <= proposalsMax, "each administrator has a bounded share of proposals");
   return [
     planned.map(({ id, change }) => [fromHex(id), changeValue(change)]),
@@ -89,12 +89,12 @@ const keysShape: Shape<readonly [PublicKey, FreshKeys]> = (value, what) => {
   ];
 };
 
-const writers = limits.committeeWritersMax;
+const writersMax = limits.committeeWritersMax;
 
 const transferredShape: Shape<readonly [Author, SnapshotRef]> = (value, what) => {
   const [author, hash, bytes] = fields(3)(value, what);
   return [
-    toAuthor(natural(writers - 1)(author, `${what}.author`)),
+    toAuthor(natural(writersMax - 1)(author, `${what}.author`)),
     {
       digest: digest(hash, `${what}.digest`),
       bytes: natural(limits.snapshotListBytesMax)(bytes, `${what}.bytes`),
@@ -104,17 +104,19 @@ const transferredShape: Shape<readonly [Author, SnapshotRef]> = (value, what) =>
 
 /** Reads {@link membershipValue}. */
 export const membershipShape: Shape<Membership> = (value, what) => {
-  const [planned, proposals, keys, ready, erased, ...ending] = fields(8)(value, what);
-  const [transferred, endingMs, next] = ending;
+  const [planned, proposals, keys, ready, erased, ...rest] = fields(8)(value, what);
+  const [transferred, endingMs, next] = rest;
   return {
     planned: list(plannedShape, limits.plannedChangesMax)(planned, `${what}.planned`),
     proposals: new Map(list(proposalShape, proposalsMax)(proposals, `${what}.proposals`)),
-    keys: new Map(list(keysShape, writers)(keys, `${what}.keys`)),
+    keys: new Map(list(keysShape, writersMax)(keys, `${what}.keys`)),
     ready: new Set(list(publicKey, limits.plannedChangesMax)(ready, `${what}.ready`)),
     erased: new Set(
-      list(natural(writers - 1), writers)(erased, `${what}.erased`).map((one) => toAuthor(one)),
+      list(natural(writersMax - 1), writersMax)(erased, `${what}.erased`).map((index) =>
+        toAuthor(index),
+      ),
     ),
-    transferred: new Map(list(transferredShape, writers)(transferred, `${what}.transferred`)),
+    transferred: new Map(list(transferredShape, writersMax)(transferred, `${what}.transferred`)),
     endingMs: optional(natural())(endingMs, `${what}.endingMs`) ?? undefined,
     next: optional(configurationShape)(next, `${what}.next`) ?? undefined,
   };

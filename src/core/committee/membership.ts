@@ -86,7 +86,7 @@ export const emptyMembership: Membership = {
   next: undefined,
 };
 
-/** What changes are checked against: the present epoch, and the algorithms that this program knows. */
+/** What changes are checked against: the current epoch, and the algorithms that this release supports. */
 export interface Present extends RuleContext {
   readonly configuration: EpochConfiguration;
   readonly algorithms: readonly Algorithm[];
@@ -99,14 +99,14 @@ export function plan(before: Membership, { id, change }: PlannedChange): Members
   assert(!isAtOnce(change), "these take effect at once");
   assert(
     change.kind === "withdraw" || before.planned.length < limits.plannedChangesMax,
-    "there is room for one more planned change",
+    "the limit of planned changes is not reached",
   );
   if (change.kind !== "withdraw")
     return { ...before, planned: [...before.planned, { id, change }] };
   const proposals = new Map(before.proposals);
   proposals.delete(change.id);
-  const planned = before.planned.filter((one) => one.id !== change.id);
-  const joiners = new Set(planned.map((one) => joinerOf(one.change)?.nodeKey));
+  const planned = before.planned.filter((entry) => entry.id !== change.id);
+  const joiners = new Set(planned.map((entry) => joinerOf(entry.change)?.nodeKey));
   const ready = new Set([...before.ready].filter((key) => joiners.has(key)));
   assert(ready.size <= planned.length, "a ready host has a planned change");
   return { ...before, proposals, planned, ready };
@@ -118,7 +118,7 @@ export function plan(before: Membership, { id, change }: PlannedChange): Members
  */
 export function isEnding(
   { endingMs, keys }: Membership,
-  { configuration: { members }, next, tsMs }: EndingAt,
+  { configuration: { members }, next, tsMs }: EndingContext,
 ): boolean {
   if (endingMs === undefined) return false;
   assert(next.members.length > 0, "an epoch ends with a committee for the next one");
@@ -127,7 +127,7 @@ export function isEnding(
   return tsMs >= endingMs + limits.epochEndingMs || !members.some(isAwaited);
 }
 
-interface EndingAt {
+interface EndingContext {
   readonly configuration: Pick<EpochConfiguration, "members">;
   readonly next: EpochConfiguration;
   /** Order time. */
@@ -147,28 +147,34 @@ export interface NextEpoch {
   readonly kept: readonly PublicKey[];
 }
 
-type Coming = Pick<Membership, "planned" | "keys" | "ready">;
-type Counting = Present & { readonly isEverybodyReady?: boolean };
+type Announcements = Pick<Membership, "planned" | "keys" | "ready">;
+type NextEpochContext = Present & { readonly isEverybodyReady?: boolean };
 
 /**
  * Computes the epoch that follows if this one ends now. Applies the planned changes in the order in which they were
- * decided, then fresh keys, then removes convicted writers. If a joining host is not ready and the committee would
- * tolerate fewer faults without it, planned removals wait. So does a change that became impossible, because one on which
- * it relied was withdrawn. Faults, in networks of before the flag day only: BAD_CHANGE, GENESIS_*, and the algorithm's.
+ * approved, then fresh keys, then removes convicted writers. If a joining host is not ready and the committee would
+ * tolerate fewer faults without it, planned removals wait. So does a change that became impossible because one on which
+ * it relied was withdrawn. Faults, only before the rule `impossibleChangesWaitMs` applies: BAD_CHANGE, GENESIS_*, and
+ * the algorithm's.
  */
-export function nextEpoch(coming: Coming, present: Counting): Result<NextEpoch> {
-  const next = epochWith(coming, present);
-  const isLate = coming.planned.some(({ change }) => {
+export function nextEpoch(
+  announcements: Announcements,
+  context: NextEpochContext,
+): Result<NextEpoch> {
+  const next = buildNextEpoch(announcements, context);
+  const hasUnreadyJoiner = announcements.planned.some(({ change }) => {
     const joiner = joinerOf(change);
-    return joiner !== undefined && !coming.ready.has(joiner.nodeKey);
+    return joiner !== undefined && !announcements.ready.has(joiner.nodeKey);
   });
-  const { f } = present.configuration.faults;
+  const { f } = context.configuration.faults;
   const isWeaker = !next.ok || next.value.configuration.faults.f < f;
-  const isStaying = isLate && isWeaker && present.isEverybodyReady !== true;
-  const found = isStaying ? epochWith(coming, { ...present, isNobodyLeaving: true }) : next;
-  const mayWait = hasDatedRule("impossibleChangesWaitMs", present);
-  if (found.ok || !mayWait) return found;
-  return withoutImpossible(coming, { ...present, isNobodyLeaving: isStaying });
+  const mustDeferRemovals = hasUnreadyJoiner && isWeaker && context.isEverybodyReady !== true;
+  const result = mustDeferRemovals
+    ? buildNextEpoch(announcements, { ...context, isNobodyLeaving: true })
+    : next;
+  const mayWait = hasDatedRule("impossibleChangesWaitMs", context);
+  if (result.ok || !mayWait) return result;
+  return withoutImpossible(announcements, { ...context, isNobodyLeaving: mustDeferRemovals });
 }
 
 /**
@@ -176,99 +182,128 @@ export function nextEpoch(coming: Coming, present: Counting): Result<NextEpoch> 
  * that later ones make possible again applies too.
  */
 function withoutImpossible(
-  coming: Coming,
-  present: Parameters<typeof epochWith>[1],
+  announcements: Announcements,
+  context: Parameters<typeof buildNextEpoch>[1],
 ): Result<NextEpoch> {
   let impossible = new Map<Digest, Fault>();
   let possible = new Set<PlannedChange>();
-  const withThese = (these: ReadonlySet<PlannedChange>): Result<NextEpoch> =>
-    epochWith({ ...coming, planned: coming.planned.filter((one) => these.has(one)) }, present);
-  let next = withThese(possible);
+  const epochWithOnly = (changes: ReadonlySet<PlannedChange>): Result<NextEpoch> =>
+    buildNextEpoch(
+      { ...announcements, planned: announcements.planned.filter((entry) => changes.has(entry)) },
+      context,
+    );
+  let next = epochWithOnly(possible);
   for (let before = -1; before < possible.size; ) {
     before = possible.size;
     impossible = new Map();
-    for (const one of coming.planned) {
-      if (possible.has(one)) continue;
-      const tried = withThese(new Set([...possible, one]));
-      if (tried.ok) [possible, next] = [new Set([...possible, one]), tried];
-      else impossible.set(one.id, tried.error);
+    for (const entry of announcements.planned) {
+      if (possible.has(entry)) continue;
+      const attempt = epochWithOnly(new Set([...possible, entry]));
+      if (attempt.ok) [possible, next] = [new Set([...possible, entry]), attempt];
+      else impossible.set(entry.id, attempt.error);
     }
   }
   if (!next.ok) return next;
   const { waiting } = next.value;
-  const stays = (one: PlannedChange): boolean => impossible.has(one.id) || waiting.includes(one);
-  return ok({ ...next.value, waiting: coming.planned.filter(stays), impossible });
+  const stays = (entry: PlannedChange): boolean =>
+    impossible.has(entry.id) || waiting.includes(entry);
+  return ok({ ...next.value, waiting: announcements.planned.filter(stays), impossible });
 }
 
 /**
- * Why a withdrawal would keep the epoch from ending: other planned changes rely on what is withdrawn. From the flag day
- * on, these wait instead.
+ * Why a withdrawal would keep the epoch from ending: other planned changes rely on the withdrawn one. Once the rule
+ * `impossibleChangesWaitMs` applies, those changes wait instead.
  */
-export function withdrawalFault(after: Coming, present: Present): Fault | undefined {
-  if (hasDatedRule("impossibleChangesWaitMs", present)) return undefined;
-  const next = nextEpoch(after, { ...present, isEverybodyReady: true });
+export function withdrawalFault(after: Announcements, context: Present): Fault | undefined {
+  if (hasDatedRule("impossibleChangesWaitMs", context)) return undefined;
+  const next = nextEpoch(after, { ...context, isEverybodyReady: true });
   return next.ok ? undefined : next.error;
 }
 
-function epochWith(
-  { planned, keys, ready }: Coming,
-  present: Counting & { readonly isNobodyLeaving?: boolean },
+function buildNextEpoch(
+  { planned, keys, ready }: Announcements,
+  context: NextEpochContext & { readonly isNobodyLeaving?: boolean },
 ): Result<NextEpoch> {
-  const { configuration: now, algorithms, convicted } = present;
-  assert(now.members.length === now.faults.n, "the present fault budget is for this committee");
-  const drafted = draftOf({ planned, ready }, present);
+  const { configuration: current, algorithms, convicted } = context;
+  assert(
+    current.members.length === current.faults.n,
+    "the current fault budget is for this committee",
+  );
+  const drafted = applyPlanned({ planned, ready }, context);
   if (!drafted.ok) return drafted;
   const { draft, waiting } = drafted.value;
   draft.members = draft.members.map((member) => ({ ...member, ...keys.get(member.nodeKey) }));
-  const kept = dismiss(draft, convicted, algorithms);
+  const retained = removeConvicted(draft, convicted, algorithms);
   const { members, administrators, threshold, lengthMs } = draft;
-  const size = draft.isRuled ? ok(draft) : resized(now, members.length, algorithms);
+  const size = draft.isRuled ? ok(draft) : resized(current, members.length, algorithms);
   if (!size.ok) return size;
   const { consensus } = size.value;
-  const isLater = hasDatedRule("threeBearCrashMs", present);
-  const faults = isLater && !draft.isRuled ? withCrash(size.value, algorithms) : size.value.faults;
-  const epoch = now.epoch + 1;
-  const deciding = { administrators, threshold, lengthMs };
-  const configuration = { epoch, faults, consensus, members, ...deciding };
-  if (now.faults.f > 0 && faults.f === 0)
-    return fail("BAD_CHANGE", `${members.length} writers could not bear a single liar any more`);
-  if (faults.f === 0 && faults.c < now.faults.c)
-    return fail("BAD_CHANGE", `${members.length} writers could not bear a single crash any more`);
+  const threeTolerateCrash = hasDatedRule("threeBearCrashMs", context);
+  const faults =
+    threeTolerateCrash && !draft.isRuled
+      ? withCrashTolerance(size.value, algorithms)
+      : size.value.faults;
+  const epoch = current.epoch + 1;
+  const governance = { administrators, threshold, lengthMs };
+  const configuration = { epoch, faults, consensus, members, ...governance };
+  if (current.faults.f > 0 && faults.f === 0)
+    return fail(
+      "BAD_CHANGE",
+      `${members.length} writers could no longer tolerate a Byzantine writer`,
+    );
+  if (faults.f === 0 && faults.c < current.faults.c)
+    return fail("BAD_CHANGE", `${members.length} writers could no longer tolerate a crash`);
   const checked = checkedConfiguration(configuration, algorithms);
-  if (checked.ok && faults.f === 0 && faults.c > now.faults.c && !isLater)
-    return fail("RULE_BUDGET", "add a fourth writer instead: then one may lie or crash");
+  if (checked.ok && faults.f === 0 && faults.c > current.faults.c && !threeTolerateCrash)
+    return fail(
+      "RULE_BUDGET",
+      "add a fourth writer instead: four tolerate one Byzantine or crashed writer",
+    );
   if (!checked.ok) return checked;
   const next = readable(configuration, checked.value);
-  return ok({ configuration: next, upgrade: draft.upgrade, waiting, kept, impossible: new Map() });
+  return ok({
+    configuration: next,
+    upgrade: draft.upgrade,
+    waiting,
+    kept: retained,
+    impossible: new Map(),
+  });
 }
 
-/** Returns the fault budget of a committee. Three writers, who bear no liar, bear a crash if the algorithm permits it. */
-function withCrash(
+/**
+ * Returns the fault budget of a committee. Three writers tolerate no Byzantine fault, but one crash if the algorithm
+ * permits it.
+ */
+function withCrashTolerance(
   { consensus, faults }: Pick<EpochConfiguration, "consensus" | "faults">,
   algorithms: readonly Algorithm[],
 ): EpochConfiguration["faults"] {
   if (faults.n !== 3) return faults;
-  const other = { ...faults, c: 1 };
+  const tolerant = { ...faults, c: 1 };
   const algorithm = algorithms.find(({ name }) => name === consensus.algorithm);
-  return algorithm?.configure(consensus.parameters, other).ok === true ? other : faults;
+  return algorithm?.configure(consensus.parameters, tolerant).ok === true ? tolerant : faults;
 }
 
-/** Applies planned changes to the present epoch, in order. Fault: BAD_CHANGE, only if `isEverybodyReady`. */
-function draftOf(
+/** Applies planned changes to the current epoch, in order. Fault: BAD_CHANGE, only if `isEverybodyReady`. */
+function applyPlanned(
   { planned, ready }: Pick<Membership, "planned" | "ready">,
-  { configuration, isEverybodyReady = false, isNobodyLeaving }: Parameters<typeof epochWith>[1],
+  {
+    configuration,
+    isEverybodyReady = false,
+    isNobodyLeaving,
+  }: Parameters<typeof buildNextEpoch>[1],
 ): Result<{ readonly draft: Draft; readonly waiting: readonly PlannedChange[] }> {
   const draft: Draft = { ...configuration, isRuled: false, upgrade: undefined };
   const waiting: PlannedChange[] = [];
-  for (const one of planned) {
+  for (const entry of planned) {
     const isReady =
-      isEverybodyReady || isCountedIn(one.change, { ready, waiting, isNobodyLeaving });
-    const fault = isReady ? apply(draft, one.change) : undefined;
-    if (!isReady) waiting.push(one);
+      isEverybodyReady || isApplicable(entry.change, { ready, waiting, isNobodyLeaving });
+    const fault = isReady ? apply(draft, entry.change) : undefined;
+    if (!isReady) waiting.push(entry);
     // A change that has become impossible is skipped, so that it cannot block the others.
     else if (fault !== undefined && isEverybodyReady) return fail("BAD_CHANGE", fault);
   }
-  // A fault budget that counts on hosts that are not ready waits with them.
+  // A fault budget that includes hosts that are not ready waits for them.
   if (draft.isRuled && waiting.length > 0 && draft.faults.n !== draft.members.length) {
     draft.isRuled = false;
     waiting.push(...planned.filter(({ change }) => change.kind === "rule"));
@@ -279,7 +314,7 @@ function draftOf(
 }
 
 /** Whether a change applies now. Changes about a joining host wait until that host is ready. */
-function isCountedIn(
+function isApplicable(
   change: CommitteeChange,
   {
     ready,
@@ -295,7 +330,7 @@ function isCountedIn(
   const joiner = joinerOf(change);
   if (joiner !== undefined) return ready.has(joiner.nodeKey);
   if (!("nodeKey" in change)) return true;
-  return !waiting.some((one) => joinerOf(one.change)?.nodeKey === change.nodeKey);
+  return !waiting.some((entry) => joinerOf(entry.change)?.nodeKey === change.nodeKey);
 }
 
 interface Draft {
@@ -354,7 +389,7 @@ function applyToMember(
 ): string | undefined {
   const { nodeKey } = change;
   if (!draft.members.some((member) => member.nodeKey === nodeKey))
-    return `${nodeKey} is no writer's node key`;
+    return `${nodeKey} is not the node key of a writer`;
   const before = draft.members.length;
   draft.members = draft.members.flatMap((member) => {
     if (member.nodeKey !== nodeKey) return [member];
@@ -368,12 +403,12 @@ function applyToMember(
 }
 
 /** Removes convicted writers as long as the others tolerate as many faults as before. Returns those that stay. */
-function dismiss(
+function removeConvicted(
   draft: Draft,
   convicted: ReadonlySet<PublicKey>,
   algorithms: readonly Algorithm[],
 ): readonly PublicKey[] {
-  const kept: PublicKey[] = [];
+  const retained: PublicKey[] = [];
   for (const { nodeKey } of draft.members) {
     if (!convicted.has(nodeKey)) continue;
     const smaller = draft.isRuled
@@ -382,9 +417,9 @@ function dismiss(
     const { f = -1, c = 0 } = smaller?.ok === true ? smaller.value.faults : {};
     if (f >= draft.faults.f && (f > 0 || c >= draft.faults.c))
       draft.members = draft.members.filter((member) => member.nodeKey !== nodeKey);
-    else kept.push(nodeKey);
+    else retained.push(nodeKey);
   }
-  return kept;
+  return retained;
 }
 
 /** Whether a writer may announce these keys: no member, joining host or other announcement uses them. */
@@ -397,8 +432,12 @@ export function areFresh(
   if (blockKey === cosignKey || !isSoundKey(blockKey) || !isSoundKey(cosignKey)) return false;
   const joiners = planned.flatMap(({ change }) => joinerOf(change) ?? []);
   const used = new Set(
-    [...members, ...joiners].flatMap((one) => [one.nodeKey, one.blockKey, one.cosignKey]),
+    [...members, ...joiners].flatMap((member) => [
+      member.nodeKey,
+      member.blockKey,
+      member.cosignKey,
+    ]),
   );
-  for (const other of keys.values()) used.add(other.blockKey).add(other.cosignKey);
+  for (const tolerant of keys.values()) used.add(tolerant.blockKey).add(tolerant.cosignKey);
   return !used.has(blockKey) && !used.has(cosignKey);
 }

@@ -15,7 +15,7 @@ interface PublisherEntry {
 const reservedKey = "f".repeat(64) as PublicKey;
 
 /** Returns the version that an entry names; `undefined` for any other publisher. */
-function versionIn({ key, name, trees, perHour }: PublisherEntry): number | undefined {
+function entryVersion({ key, name, trees, perHour }: PublisherEntry): number | undefined {
   const isEntry = key === reservedKey && trees.length === 0 && perHour === undefined;
   const digits = isEntry ? /^protocol-version-([1-9]\d{0,4})$/.exec(name)?.[1] : undefined;
   const version = Number(digits ?? protocolVersions.oldest);
@@ -30,20 +30,20 @@ export function withProtocolEntry({
   readonly publishers: readonly PublisherEntry[];
   readonly protocol?: number | undefined;
 }): readonly PublisherEntry[] {
-  const isListed = publishers.some((entry) => versionIn(entry) === protocol);
+  const isListed = publishers.some((entry) => entryVersion(entry) === protocol);
   if (isListed || protocol === protocolVersions.oldest) return publishers;
   return [...publishers, { key: reservedKey, name: `protocol-version-${protocol}`, trees: [] }];
 }
 
 /**
- * Reads the version from the publishers in a genesis file, and removes its entry. If somebody added publishers behind
- * the entry, it stays in the list, because the identity covers its position.
+ * Reads the version from the publishers in a genesis file, and removes its entry. If further publishers follow the
+ * entry, it stays in the list, because the network's identity covers its position.
  */
 export function withoutProtocolEntry(entries: readonly PublisherEntry[]): {
   readonly publishers: readonly PublisherEntry[];
   readonly protocol?: number;
 } {
-  const versions = entries.map(versionIn);
+  const versions = entries.map(entryVersion);
   const index = versions.findIndex((version) => version !== undefined);
   const protocol = versions[index];
   if (protocol === undefined) return { publishers: entries };

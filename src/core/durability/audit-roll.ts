@@ -3,8 +3,9 @@ import { isCurrent, type MirrorRecord, placeOf, type SignedRecord } from "../bro
 import type { AuditRow } from "./report.ts";
 
 /**
- * Result of an audit. `unreachable`: the mirror did not respond at its address. `missing`: it is behind or lacks
- * something. Neither proves anything.
+ * Result of an audit. `right`: the mirror passed. `unreachable`: it did not respond at its address. `missing`: it is
+ * behind or lacks something. Neither of those two proves misbehaviour. `nothing to ask`: it claims no file that could
+ * be challenged.
  */
 export type AuditOutcome = "right" | "missing" | "unreachable" | "nothing to ask";
 
@@ -14,14 +15,14 @@ export type AuditOutcome = "right" | "missing" | "unreachable" | "nothing to ask
  */
 const missesMax = 3;
 /** A mirror that once responded is forgotten after this many failed audits in a row. */
-const forgottenAfter = 100;
+const forgetAfterMisses = 100;
 
 /** A newcomer's first audit comes after the usual interval divided by this. */
-const newcomerPart = 10;
+const firstAuditDivisor = 10;
 
-interface Known {
+interface MirrorEntry {
   record: SignedRecord;
-  place: string;
+  addressGroup: string;
   rightS: number;
   misses: number;
   dueS: number;
@@ -35,8 +36,8 @@ interface Known {
  */
 export class AuditRoll {
   readonly #everyS: number;
-  /** Bound: `auditedMirrorsMax`; one that never passed an audit makes room, otherwise one of the busiest place. */
-  readonly #known = new Map<PublicKey, Known>();
+  /** Bound: `auditedMirrorsMax`; `#victimFor` chooses the mirror to evict. */
+  readonly #mirrors = new Map<PublicKey, MirrorEntry>();
 
   constructor(everyS: number) {
     assert(everyS > 0, "audits are spaced");
@@ -44,56 +45,57 @@ export class AuditRoll {
   }
 
   get size(): number {
-    return this.#known.size;
+    return this.#mirrors.size;
   }
 
-  /** Whether {@link hear} would accept the record: it is current and new, and there is room for its mirror. */
+  /** Whether {@link add} would accept the record: it is current and new, and there is capacity for its mirror. */
   isNews(record: MirrorRecord, nowS: number): boolean {
-    const known = this.#known.get(record.key);
+    const entry = this.#mirrors.get(record.key);
     if (!isCurrent(record, nowS)) return false;
-    if (known !== undefined) return record.madeS > known.record.madeS;
-    return this.#known.size < limits.auditedMirrorsMax || this.#victimFor(record) !== undefined;
+    if (entry !== undefined) return record.madeS > entry.record.madeS;
+    return this.#mirrors.size < limits.auditedMirrorsMax || this.#victimFor(record) !== undefined;
   }
 
-  /** Takes in a verified record, if it is news. */
+  /** Adds a verified record, if {@link wouldAccept} permits it. */
   hear(record: SignedRecord, nowS: number): void {
     if (!this.isNews(record, nowS)) return;
-    const place = placeOf(record.url);
-    const known = this.#known.get(record.key);
-    if (known !== undefined) {
-      Object.assign(known, { record, place });
+    const addressGroup = placeOf(record.url);
+    const entry = this.#mirrors.get(record.key);
+    if (entry !== undefined) {
+      Object.assign(entry, { record, addressGroup });
       return;
     }
     // A newcomer may be gone soon, so its first audit comes early.
-    const dueS = nowS + this.#everyS / newcomerPart;
-    if (this.#known.size >= limits.auditedMirrorsMax)
-      this.#known.delete(defined(this.#victimFor(record), "a mirror that makes room"));
-    this.#known.set(record.key, {
+    const dueS = nowS + this.#everyS / firstAuditDivisor;
+    if (this.#mirrors.size >= limits.auditedMirrorsMax)
+      this.#mirrors.delete(defined(this.#victimFor(record), "a mirror to evict"));
+    this.#mirrors.set(record.key, {
       record,
-      place,
+      addressGroup,
       rightS: 0,
       misses: 0,
       dueS,
       isAsked: false,
       hasResponded: false,
     });
-    assert(this.#known.size <= limits.auditedMirrorsMax, "the roll is bounded");
+    assert(this.#mirrors.size <= limits.auditedMirrorsMax, "the schedule is bounded");
   }
 
   /**
-   * Chooses the mirror that makes room for a newcomer: one that never passed an audit, else one from the place with the
-   * most mirrors, if that has more than the newcomer's place would have. So nobody can fill the roll from a few
-   * addresses, or with mirrors that do not exist.
+   * Chooses the mirror to evict for a newcomer: one that never passed an audit, else one from the address group (IP
+   * prefix or domain) with the most mirrors, if that has more than the newcomer's group would have. So an attacker
+   * cannot fill the schedule from a few addresses, or with mirrors that do not exist.
    */
   #victimFor({ url, key: newcomer }: MirrorRecord): PublicKey | undefined {
-    assert(!this.#known.has(newcomer), "a newcomer is not on the roll yet");
-    assert(this.#known.size === limits.auditedMirrorsMax, "only a full roll must make room");
+    assert(!this.#mirrors.has(newcomer), "a newcomer is not scheduled yet");
+    assert(this.#mirrors.size === limits.auditedMirrorsMax, "only a full schedule evicts");
     const counts = new Map<string, number>();
-    for (const { place } of this.#known.values()) counts.set(place, (counts.get(place) ?? 0) + 1);
+    for (const { addressGroup } of this.#mirrors.values())
+      counts.set(addressGroup, (counts.get(addressGroup) ?? 0) + 1);
     let victim: { readonly key: PublicKey; readonly count: number } | undefined;
-    for (const [key, { rightS, isAsked, place }] of this.#known) {
+    for (const [key, { rightS, isAsked, addressGroup }] of this.#mirrors) {
       if (rightS === 0 && isAsked) return key;
-      const count = counts.get(place) ?? 0;
+      const count = counts.get(addressGroup) ?? 0;
       if (count > (victim?.count ?? (counts.get(placeOf(url)) ?? 0) + 1)) victim = { key, count };
     }
     return victim?.key;
@@ -101,40 +103,42 @@ export class AuditRoll {
 
   /** Returns the mirror to audit now, the one that is overdue longest, and schedules its next audit. */
   due(nowS: number): SignedRecord | undefined {
-    let next: Known | undefined;
-    for (const known of this.#known.values())
-      if (known.dueS <= nowS && known.dueS < (next?.dueS ?? Infinity)) next = known;
+    let next: MirrorEntry | undefined;
+    for (const entry of this.#mirrors.values())
+      if (entry.dueS <= nowS && entry.dueS < (next?.dueS ?? Infinity)) next = entry;
     if (next !== undefined) next.dueS = nowS + this.#everyS;
     return next?.record;
   }
 
   saw(key: PublicKey, outcome: AuditOutcome, nowS: number): void {
-    const known = this.#known.get(key);
-    if (known === undefined) return;
-    assert(known.misses < forgottenAfter, "a mirror that always fails is forgotten");
-    known.isAsked = true;
-    known.hasResponded ||= outcome !== "unreachable";
+    const entry = this.#mirrors.get(key);
+    if (entry === undefined) return;
+    assert(entry.misses < forgetAfterMisses, "a mirror that always fails is forgotten");
+    entry.isAsked = true;
+    entry.hasResponded ||= outcome !== "unreachable";
     if (outcome === "nothing to ask") return;
-    if (outcome === "right") Object.assign(known, { rightS: nowS, misses: 0 });
-    else if (++known.misses >= (known.hasResponded ? forgottenAfter : missesMax))
-      this.#known.delete(key);
+    if (outcome === "right") Object.assign(entry, { rightS: nowS, misses: 0 });
+    else if (++entry.misses >= (entry.hasResponded ? forgetAfterMisses : missesMax))
+      this.#mirrors.delete(key);
   }
 
   /** Removes a convicted mirror: reports no longer mention it. */
   forget(key: PublicKey): void {
-    this.#known.delete(key);
+    this.#mirrors.delete(key);
   }
 
   /** Whether a mirror that once passed has failed its latest audits. */
   isSilent(key: PublicKey): boolean {
-    const known = this.#known.get(key);
-    return known !== undefined && known.rightS > 0 && known.misses >= missesMax;
+    const entry = this.#mirrors.get(key);
+    return entry !== undefined && entry.rightS > 0 && entry.misses >= missesMax;
   }
 
   /** Rows of a report. Mirrors that hold something come first, since a report may be too short for all. */
   rows(): readonly AuditRow[] {
-    const rows = [...this.#known.values()].map(({ record, rightS, misses }) => ({
-      ...{ record: record.wire, rightS, misses },
+    const rows = [...this.#mirrors.values()].map(({ record, rightS, misses }) => ({
+      record: record.wire,
+      rightS,
+      misses,
       isHeld: rightS > 0 && misses < missesMax,
     }));
     return [...rows.filter(({ isHeld }) => isHeld), ...rows.filter(({ isHeld }) => !isHeld)];

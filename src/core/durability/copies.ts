@@ -18,49 +18,52 @@ export interface AuditedMirror {
 }
 
 /**
- * Combines the writers' reports on mirrors, the writers themselves included. Up to f writers may lie, in either
- * direction.
+ * Combines the writers' reports on mirrors, the writers themselves included. Up to f writers may report falsely, in
+ * either direction.
  */
 export function auditedMirrors(
   reports: readonly AuditReport[],
   { network, verifier }: { readonly network: Network; readonly verifier: Verifier },
 ): readonly AuditedMirror[] {
-  const found = new Map<PublicKey, AuditedMirror>();
-  for (const report of newestOf(reports, network)) {
-    for (const [key, { known, isHeld, rightS }] of knownRows(report, network.group, verifier)) {
-      const before = found.get(key);
-      const vouchers = (before?.vouchers ?? 0) + (isHeld ? 1 : 0);
-      const auditors = (before?.auditors ?? 0) + 1;
+  const mirrors = new Map<PublicKey, AuditedMirror>();
+  for (const report of newestReports(reports, network)) {
+    for (const [key, { signed, isHeld, rightS }] of verifiedRows(report, network.group, verifier)) {
+      const previous = mirrors.get(key);
+      const vouchers = (previous?.vouchers ?? 0) + (isHeld ? 1 : 0);
+      const auditors = (previous?.auditors ?? 0) + 1;
       assert(auditors <= network.writers.length, "every writer reports once on a mirror");
       assert(vouchers <= auditors, "a writer that vouches for a mirror reports on it");
-      found.set(key, {
-        record: newerOf(known, before?.record),
+      mirrors.set(key, {
+        record: newerRecord(signed, previous?.record),
         auditors,
         vouchers,
         isHeld: vouchers > network.faults.f,
-        rightS: Math.max(before?.rightS ?? 0, rightS),
+        rightS: Math.max(previous?.rightS ?? 0, rightS),
       });
     }
   }
-  return [...found.values()];
+  return [...mirrors.values()];
 }
 
 /** A writer's rows with a valid record, one for each mirror. */
-function knownRows(
+function verifiedRows(
   { rows }: AuditReport,
   group: Digest,
   verifier: Verifier,
-): ReadonlyMap<PublicKey, AuditRow & { readonly known: SignedRecord }> {
-  const said = new Map<PublicKey, AuditRow & { readonly known: SignedRecord }>();
+): ReadonlyMap<PublicKey, AuditRow & { readonly signed: SignedRecord }> {
+  const verified = new Map<PublicKey, AuditRow & { readonly signed: SignedRecord }>();
   for (const row of rows) {
     const record = readRecord(row.record, { group, verifier });
-    if (record.ok) said.set(record.value.key, { ...row, known: record.value });
+    if (record.ok) verified.set(record.value.key, { ...row, signed: record.value });
   }
-  return said;
+  return verified;
 }
 
 /** The newest report of each writer. Reports by others do not count. */
-function newestOf(reports: readonly AuditReport[], { writers }: Network): Iterable<AuditReport> {
+function newestReports(
+  reports: readonly AuditReport[],
+  { writers }: Network,
+): Iterable<AuditReport> {
   const keys = new Set(writers.map(({ nodeKey }) => nodeKey));
   const newest = new Map<PublicKey, AuditReport>();
   for (const report of reports)
@@ -70,7 +73,7 @@ function newestOf(reports: readonly AuditReport[], { writers }: Network): Iterab
   return newest.values();
 }
 
-function newerOf(record: SignedRecord, other: SignedRecord | undefined): SignedRecord {
+function newerRecord(record: SignedRecord, other: SignedRecord | undefined): SignedRecord {
   return other !== undefined && other.madeS > record.madeS ? other : record;
 }
 
@@ -94,10 +97,10 @@ export function copiesOf(
   const holders = mirrors
     .filter(({ isHeld, record }) => isHeld && new Holding(record.trees).has(tree, path))
     .map(({ record }) => record);
-  const places = (records: readonly SignedRecord[]): number =>
+  const countAddressGroups = (records: readonly SignedRecord[]): number =>
     new Set(records.map(({ url }) => placeOf(url))).size;
   const past = holders.filter(({ from }) => from <= 1);
-  const copies = { newest: places(holders), past: places(past) };
+  const copies = { newest: countAddressGroups(holders), past: countAddressGroups(past) };
   assert(copies.past <= copies.newest, "a mirror with all heights has the newest one");
   const operators = new Set(holders.flatMap(({ labels }) => labels["operator"] ?? []));
   return { ...copies, operators: operators.size };

@@ -1,24 +1,24 @@
 import { assert, type Digest, defined, type Prng } from "../base/index.ts";
 import { type DirectoryStore, type Entry, Holding, type Leaf, lookup } from "../mirror/index.ts";
 
-/** A file for an audit to ask for, and where it is. */
+/** A file that an audit requests, and its location. */
 export interface DrawnFile {
   readonly tree: string;
   readonly path: string;
   readonly file: Extract<Leaf, { kind: "file" }>;
 }
 
-/** After this many draws without a file that has content, there is little to ask for. */
+/** Draws after which {@link drawFile} gives up finding a non-empty file. */
 const triesMax = 16;
 
-/** A place in the trees, and the entry there. */
-interface Place {
+/** A path in the trees, and the entry there. */
+interface TreeLocation {
   readonly names: readonly string[];
   readonly entry: Entry;
 }
 
 /**
- * Draws a random file among those that a mirror says it holds. On the way down, every entry of a directory is equally
+ * Draws a random file among those that a mirror claims to hold. On the way down, every entry of a directory is equally
  * likely. Returns `undefined` if it finds none. Throws MissingNodeError.
  */
 export function drawFile(
@@ -28,36 +28,39 @@ export function drawFile(
 ): DrawnFile | undefined {
   if (trees === undefined) return undefined;
   for (let tries = 0; tries < triesMax; tries++) {
-    let at: Place | undefined = { names: [], entry: { kind: "directory", root: trees, count: 0 } };
+    let location: TreeLocation | undefined = {
+      names: [],
+      entry: { kind: "directory", root: trees, count: 0 },
+    };
     if (!holding.isAll)
-      at = startOf(directories, trees, {
+      location = startLocation(directories, trees, {
         pattern: defined(holding.patterns[random.below(holding.patterns.length)], "a pattern"),
         random,
       });
-    while (at?.entry.kind === "directory") {
-      const { root } = at.entry;
+    while (location?.entry.kind === "directory") {
+      const { root } = location.entry;
       const drawn = directories.nth(root, random.below(directories.count(root)));
-      at = drawn && { names: [...at.names, drawn.name], entry: drawn.entry };
+      location = drawn && { names: [...location.names, drawn.name], entry: drawn.entry };
     }
-    // An empty file proves nothing: everybody has it.
-    if (at?.entry.kind !== "file" || at.entry.size === 0) continue;
-    assert(at.names.length > 0, "a file has a name");
-    const [tree = "", ...path] = at.names;
-    return { tree, path: path.join("/"), file: at.entry };
+    // An empty file proves nothing: any host can produce it.
+    if (location?.entry.kind !== "file" || location.entry.size === 0) continue;
+    assert(location.names.length > 0, "a file has a name");
+    const [tree = "", ...path] = location.names;
+    return { tree, path: path.join("/"), file: location.entry };
   }
   return undefined;
 }
 
-/** A place that a pattern names: a tree, a path in one, or a random one of the trees whose names match. */
-function startOf(
+/** The location that a pattern names: a tree, a path in one, or a random one of the trees whose names match. */
+function startLocation(
   directories: DirectoryStore,
   trees: Digest,
   { pattern, random }: { readonly pattern: string; readonly random: Prng },
-): Place | undefined {
+): TreeLocation | undefined {
   const [tree = "", ...path] = pattern.split("/");
-  const held = new Holding([pattern]);
+  const matcher = new Holding([pattern]);
   const names = tree.endsWith("*")
-    ? directories.list(trees).flatMap(({ name }) => (held.at(name, "") === "none" ? [] : [name]))
+    ? directories.list(trees).flatMap(({ name }) => (matcher.at(name, "") === "none" ? [] : [name]))
     : [tree];
   const chosen = names[random.below(names.length)];
   if (chosen === undefined) return undefined;

@@ -30,11 +30,11 @@ export interface AuditRow {
   readonly isHeld: boolean;
   /** When it last passed one, POSIX seconds; 0 if never. */
   readonly rightS: number;
-  /** Failed audits since then: the mirror did not answer, or lacked something. */
+  /** Failed audits since then: the mirror did not respond, or lacked something. */
   readonly misses: number;
 }
 
-/** A writer's report on which mirrors hold what they say. */
+/** A writer's report on which mirrors hold what they claim. */
 export interface AuditReport {
   /** The writer's node key. */
   readonly by: PublicKey;
@@ -64,7 +64,7 @@ const reportShape: Shape<AuditReport & { readonly signature: Uint8Array }> = (va
   };
 };
 
-function valuesOf({ by, madeS, rows }: AuditReport): readonly Value[] {
+function reportValues({ by, madeS, rows }: AuditReport): readonly Value[] {
   const row = ({ record, isHeld, rightS, misses }: AuditRow): Value => [
     record,
     isHeld,
@@ -76,7 +76,7 @@ function valuesOf({ by, madeS, rows }: AuditReport): readonly Value[] {
 
 /** The signature covers the network's identity, which is not sent: a report for another network does not verify. */
 function signedBytes(group: Digest, report: AuditReport): Uint8Array {
-  const body = encode([fromHex(group), ...valuesOf(report)]);
+  const body = encode([fromHex(group), ...reportValues(report)]);
   return signingBytes("custody", taggedDigest("custody", body));
 }
 
@@ -86,15 +86,15 @@ export function signReport(
   { madeS, rows }: Omit<AuditReport, "by">,
   signer: Signer,
 ): Uint8Array {
-  assert(rows.length <= limits.auditedMirrorsMax, "readers accept a report of this many rows");
-  let room: number = limits.auditReportBytesMax - 256;
+  assert(rows.length <= limits.auditedMirrorsMax, "decoders accept a report of this many rows");
+  let bytesLeft: number = limits.auditReportBytesMax - 256;
   const fitting = rows.filter(({ record }) => {
-    room -= record.length + 24;
-    return room >= 0;
+    bytesLeft -= record.length + 24;
+    return bytesLeft >= 0;
   });
   const report = { by: signer.publicKey, madeS, rows: fitting };
-  const wire = encode([...valuesOf(report), signer.sign(signedBytes(group, report))]);
-  assert(wire.length <= limits.auditReportBytesMax, "readers accept a report of this length");
+  const wire = encode([...reportValues(report), signer.sign(signedBytes(group, report))]);
+  assert(wire.length <= limits.auditReportBytesMax, "decoders accept a report of this length");
   return wire;
 }
 

@@ -10,9 +10,9 @@ interface TreeSize {
 }
 
 /**
- * Trees that a mirror should take on because too few others hold them. A hash of tree and mirror ranks the mirrors with
- * room for a tree (rendezvous hashing, Thaler and Ravishankar 1998). So each mirror finds out alone whether it is its
- * turn, and they do not all take the same tree.
+ * Returns the trees that a mirror should adopt because too few others hold them. A hash of tree and mirror ranks the
+ * mirrors that have space for a tree (rendezvous hashing, Thaler and Ravishankar 1998). So each mirror can decide
+ * without coordination, and they do not all adopt the same tree.
  */
 export function treesToTakeOn(
   trees: readonly TreeSize[],
@@ -20,7 +20,7 @@ export function treesToTakeOn(
     mirrors,
     self,
     copies,
-    room,
+    room: freeBytes,
   }: {
     readonly mirrors: readonly AuditedMirror[];
     readonly self: { readonly key: PublicKey; readonly holding: Holding };
@@ -30,29 +30,29 @@ export function treesToTakeOn(
     readonly room: number;
   },
 ): readonly string[] {
-  assert(room >= 0, "room is not negative");
+  assert(freeBytes >= 0, "free space is not negative");
   const others = mirrors.filter(({ record }) => record.key !== self.key);
-  const lacking = trees
+  const underReplicated = trees
     .filter(({ tree }) => !self.holding.has(tree, ""))
-    .map((one) => ({ ...one, lacks: copies - copiesOf(others, one).newest }))
-    .filter(({ lacks }) => lacks > 0)
-    .sort((a, b) => b.lacks - a.lacks || compareText(a.tree, b.tree));
-  let left = room;
-  const taken: string[] = [];
-  for (const { tree, bytes, lacks } of lacking) {
-    if (bytes > left) continue;
-    const turn = (key: PublicKey): string => sha256(utf8(`${tree} ${key}`));
-    const before = others.filter(
+    .map((size) => ({ ...size, missingCopies: copies - copiesOf(others, size).newest }))
+    .filter(({ missingCopies }) => missingCopies > 0)
+    .sort((a, b) => b.missingCopies - a.missingCopies || compareText(a.tree, b.tree));
+  let bytesLeft = freeBytes;
+  const adopted: string[] = [];
+  for (const { tree, bytes, missingCopies } of underReplicated) {
+    if (bytes > bytesLeft) continue;
+    const rank = (key: PublicKey): string => sha256(utf8(`${tree} ${key}`));
+    const rankedHigher = others.filter(
       ({ isHeld, record }) =>
         isHeld &&
         record.room >= bytes &&
         !new Holding(record.trees).has(tree, "") &&
-        turn(record.key) < turn(self.key),
+        rank(record.key) < rank(self.key),
     );
-    if (before.length >= lacks) continue;
-    left -= bytes;
-    assert(left >= 0, "a mirror takes no more than it has room for");
-    taken.push(tree);
+    if (rankedHigher.length >= missingCopies) continue;
+    bytesLeft -= bytes;
+    assert(bytesLeft >= 0, "a mirror adopts no more than fits its free space");
+    adopted.push(tree);
   }
-  return taken;
+  return adopted;
 }

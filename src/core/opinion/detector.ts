@@ -3,14 +3,14 @@ import type { Opinion, ReasonCode } from "./opinion.ts";
 
 /** What a host observes of another one. Times are milliseconds on one monotonic clock. */
 export type Observation =
-  /** A block that the host made for this round, whoever delivered it. */
+  /** A block that the host created for this round, from any sender. */
   | { readonly type: "block"; readonly round: number }
   /** Any frame from the host itself. */
   | { readonly type: "heard" }
   | { readonly type: "link"; readonly isUp: boolean }
   /** The other hosts have begun this round. */
   | { readonly type: "round"; readonly round: number }
-  /** A probe was not answered in time. */
+  /** A probe timed out. */
   | { readonly type: "unanswered" };
 
 /** What a detector concludes from its observations. */
@@ -23,7 +23,7 @@ export interface Finding {
 
 /**
  * A failure detector for one other host: it takes observations and returns an opinion. It may be wrong at any time, so
- * nothing but waiting may depend on it.
+ * it may only decide how long to wait, never what is safe.
  */
 export interface FailureDetector {
   observe(observation: Observation, atMs: number): void;
@@ -44,8 +44,8 @@ export class PeerActivity {
   unanswered = 0;
   /** Since when there is no link. */
   unlinkedMs: number;
-  /** Since when the others are ahead of the host's newest block. Every new block restarts this time. */
-  #owesMs: number | undefined;
+  /** Since when the host's next block is overdue, because the others are ahead. Every new block restarts this time. */
+  #overdueSinceMs: number | undefined;
 
   constructor(atMs: number) {
     this.heardMs = atMs;
@@ -56,16 +56,16 @@ export class PeerActivity {
     this.#assertInvariants(atMs);
     switch (observation.type) {
       case "block":
-        // A new block shows that its author is alive, whoever delivers it. An old one shows nothing.
+        // A new block shows that its author is alive, even if another host delivers it. An old one shows nothing.
         if (observation.round <= this.blockRound) return;
         this.blockRound = observation.round;
-        this.#owesMs = this.isBehind ? atMs : undefined;
+        this.#overdueSinceMs = this.isBehind ? atMs : undefined;
         this.heardMs = atMs;
         this.unanswered = 0;
         return;
       case "round":
         this.clockRound = Math.max(this.clockRound, observation.round);
-        if (this.isBehind) this.#owesMs ??= atMs;
+        if (this.isBehind) this.#overdueSinceMs ??= atMs;
         return;
       case "heard":
         this.hasAnswered = true;
@@ -84,15 +84,18 @@ export class PeerActivity {
     }
   }
 
-  /** What holds before an observation at `atMs`. */
+  /** Checks the invariants before an observation at `atMs`. */
   #assertInvariants(atMs: number): void {
-    const owes = this.#owesMs !== undefined;
-    assert(owes === this.isBehind, "a host owes a block exactly while it is behind");
+    const isOverdue = this.#overdueSinceMs !== undefined;
+    assert(isOverdue === this.isBehind, "a block is overdue exactly while its host is behind");
     assert(atMs >= this.heardMs, "no observation is older than the last sign of life");
     assert(atMs >= this.unlinkedMs, "no observation is older than the loss of the link");
-    assert(atMs >= (this.#owesMs ?? atMs), "no observation is older than the debt");
-    const isSound = !this.isLinked || this.heardMs >= this.unlinkedMs;
-    assert(isSound, "a link that is up is a sign of life since the last one was lost");
+    assert(
+      atMs >= (this.#overdueSinceMs ?? atMs),
+      "no observation is older than the overdue block",
+    );
+    const isConsistent = !this.isLinked || this.heardMs >= this.unlinkedMs;
+    assert(isConsistent, "a link that is up is a sign of life since the last one was lost");
   }
 
   /** Whether the host has no block in the round before the current one, though a quorum has. */
@@ -105,22 +108,22 @@ export class PeerActivity {
     return this.clockRound - this.blockRound;
   }
 
-  /** Since when the host owes a block; `undefined` if it owes none. In a quiet network nobody owes one. */
+  /** Since when a block of the host is overdue; `undefined` if none is. In an idle network none is. */
   get owesMs(): number | undefined {
-    return this.isBehind ? this.#owesMs : undefined;
+    return this.isBehind ? this.#overdueSinceMs : undefined;
   }
 
-  /** Since when the host is late: it has no link, or owes a block. */
+  /** Since when the host is late: it has no link, or a block is overdue. */
   get lateMs(): number | undefined {
     const unlinked = this.isLinked ? undefined : this.unlinkedMs;
     if (unlinked === undefined) return this.owesMs;
     return this.owesMs === undefined ? unlinked : Math.min(unlinked, this.owesMs);
   }
 
-  /** Since when there is no sign of life; `undefined` while the host may have nothing to say. */
+  /** Since when there is no sign of life; `undefined` while the host may just be idle. */
   get lifelessMs(): number | undefined {
     if (!this.isLinked) return Math.max(this.unlinkedMs, this.heardMs);
-    // Silence before it owed a block does not count: a quiet network is silent.
+    // Silence before a block was overdue does not count: an idle network is silent.
     return this.unanswered > 0 && this.owesMs !== undefined
       ? Math.max(this.heardMs, this.owesMs)
       : undefined;
@@ -136,8 +139,8 @@ const earliest = (...times: readonly (number | undefined)[]): number | undefined
   return known.length === 0 ? undefined : Math.min(...known);
 };
 
-/** Considers a host dead after a fixed time without a sign of life. A host that answers is at most suspected. */
-class Lifeline {
+/** Considers a host dead after a fixed time without a sign of life. A host that responds is at most suspected. */
+class DeadTimeout {
   readonly #deadAfterMs: number;
 
   constructor(deadAfterMs: number) {
@@ -162,7 +165,7 @@ class Lifeline {
 export class FixedTimeout implements FailureDetector {
   readonly activity: PeerActivity;
   readonly #suspectAfterMs: number;
-  readonly #lifeline: Lifeline;
+  readonly #deadTimeout: DeadTimeout;
 
   constructor(
     options: { readonly suspectAfterMs: number; readonly deadAfterMs: number },
@@ -170,7 +173,7 @@ export class FixedTimeout implements FailureDetector {
   ) {
     this.activity = new PeerActivity(atMs);
     this.#suspectAfterMs = options.suspectAfterMs;
-    this.#lifeline = new Lifeline(options.deadAfterMs);
+    this.#deadTimeout = new DeadTimeout(options.deadAfterMs);
   }
 
   observe(observation: Observation, atMs: number): void {
@@ -179,7 +182,7 @@ export class FixedTimeout implements FailureDetector {
 
   judge(atMs: number): Finding {
     const { lateMs, code } = this.activity;
-    const dead = this.#lifeline.finding(this.activity, atMs);
+    const dead = this.#deadTimeout.finding(this.activity, atMs);
     if (dead !== undefined) return dead;
     if (lateMs !== undefined && atMs >= lateMs + this.#suspectAfterMs)
       return { opinion: "suspected", code, sinceMs: lateMs };
@@ -191,21 +194,21 @@ export class FixedTimeout implements FailureDetector {
     const suspectMs = lateMs === undefined ? undefined : lateMs + this.#suspectAfterMs;
     return earliest(
       suspectMs !== undefined && suspectMs > atMs ? suspectMs : undefined,
-      this.#lifeline.nextMs(this.activity, atMs),
+      this.#deadTimeout.nextMs(this.activity, atMs),
     );
   }
 }
 
 /** Weight of the newest sample. */
-const newest = 1 / 50;
-/** Least standard deviation of the delays, milliseconds: a perfectly regular past is no promise. */
-const leastDeviationMs = 100;
+const sampleWeight = 1 / 50;
+/** Least standard deviation of the delays, milliseconds: perfectly regular past delays do not predict future ones. */
+const deviationMsMin = 100;
 
 /**
  * −log10 of the probability that a normal variable lies more than `y` standard deviations above its mean, approximated
  * by a logistic curve.
  */
-function phiOf(y: number): number {
+function phiAt(y: number): number {
   return Math.log10(1 + Math.exp(y * (1.5976 + 0.070566 * y * y)));
 }
 
@@ -215,29 +218,29 @@ function deviationsAt(phi: number): number {
   let [low, high] = [0, 40];
   for (let i = 0; i < 50; i++) {
     const middle = (low + high) / 2;
-    if (phiOf(middle) < phi) low = middle;
+    if (phiAt(middle) < phi) low = middle;
     else high = middle;
   }
-  assert(phiOf(high) >= phi, "the threshold is reached there");
+  assert(phiAt(high) >= phi, "the threshold is reached there");
   return high;
 }
 
 /**
- * φ-accrual (Hayashibara et al., SRDS 2004): measures how improbable the present silence is, given how late the host
- * used to be; φ = 8 is one in 10^8. A sample is the time for which a block was owed, so idle periods do not distort the
- * estimate.
+ * φ-accrual (Hayashibara et al., SRDS 2004): measures how improbable the current silence is, given how late the host
+ * used to be; φ = 8 is one in 10^8. A sample is the time for which a block was overdue, so idle periods do not distort
+ * the estimate.
  */
 export class PhiAccrual implements FailureDetector {
   readonly activity: PeerActivity;
   readonly #deviations: number;
-  readonly #lifeline: Lifeline;
+  readonly #deadTimeout: DeadTimeout;
   #meanMs = 0;
   #variance = 0;
 
   constructor(options: { readonly phi: number; readonly deadAfterMs: number }, atMs: number) {
     this.activity = new PeerActivity(atMs);
     this.#deviations = deviationsAt(options.phi);
-    this.#lifeline = new Lifeline(options.deadAfterMs);
+    this.#deadTimeout = new DeadTimeout(options.deadAfterMs);
   }
 
   observe(observation: Observation, atMs: number): void {
@@ -249,21 +252,21 @@ export class PhiAccrual implements FailureDetector {
   }
 
   #sample(lateMs: number): void {
-    assert(lateMs >= 0, "a block comes after it was owed");
+    assert(lateMs >= 0, "a block arrives after it became overdue");
     const difference = lateMs - this.#meanMs;
-    this.#meanMs += newest * difference;
-    this.#variance = (1 - newest) * (this.#variance + newest * difference * difference);
+    this.#meanMs += sampleWeight * difference;
+    this.#variance = (1 - sampleWeight) * (this.#variance + sampleWeight * difference * difference);
     assert(this.#variance >= 0, "a variance is not negative");
     assert(this.#meanMs >= 0, "the mean of delays is a delay");
   }
 
   get #deviationMs(): number {
-    return Math.max(leastDeviationMs, Math.sqrt(this.#variance));
+    return Math.max(deviationMsMin, Math.sqrt(this.#variance));
   }
 
   /** φ after a wait of `waitedMs`. */
   phi(waitedMs: number): number {
-    return phiOf((waitedMs - this.#meanMs) / this.#deviationMs);
+    return phiAt((waitedMs - this.#meanMs) / this.#deviationMs);
   }
 
   /** The wait after which φ reaches the threshold, milliseconds. */
@@ -272,7 +275,7 @@ export class PhiAccrual implements FailureDetector {
   }
 
   judge(atMs: number): Finding {
-    const dead = this.#lifeline.finding(this.activity, atMs);
+    const dead = this.#deadTimeout.finding(this.activity, atMs);
     if (dead !== undefined) return dead;
     const { lateMs, isLinked } = this.activity;
     if (lateMs !== undefined && atMs >= lateMs + this.waitLimitMs)
@@ -285,12 +288,12 @@ export class PhiAccrual implements FailureDetector {
     const suspectMs = lateMs === undefined ? undefined : lateMs + this.waitLimitMs;
     return earliest(
       suspectMs !== undefined && suspectMs > atMs ? suspectMs : undefined,
-      this.#lifeline.nextMs(this.activity, atMs),
+      this.#deadTimeout.nextMs(this.activity, atMs),
     );
   }
 }
 
-/** Counts rounds without a block instead of time: the same on fast and slow networks, but blind in quiet ones. */
+/** Counts rounds without a block instead of time: the same on fast and slow networks, but blind in idle ones. */
 export class RoundLag implements FailureDetector {
   readonly activity: PeerActivity;
   readonly #suspectAfterRounds: number;

@@ -1,7 +1,7 @@
 import { type Author, assert, limits } from "../base/index.ts";
 import type { Opinion, Statement } from "./opinion.ts";
 
-/** What every writer thinks of every other one, by the total order: hosts that are equally far in it agree. */
+/** Every writer's ordered opinion of every other one. Hosts at the same position in the total order agree on it. */
 export type OpinionMatrix = ReadonlyMap<string, Statement>;
 
 /** Key of the opinion of `by` about `about`. */
@@ -11,7 +11,9 @@ export function matrixKey(by: Author, about: Author): string {
 
 /** Builds a matrix from the newest statement of each writer about each other one. */
 export function matrixOf(statements: readonly Statement[]): OpinionMatrix {
-  return new Map(statements.map((one) => [matrixKey(one.by, one.about), one]));
+  return new Map(
+    statements.map((statement) => [matrixKey(statement.by, statement.about), statement]),
+  );
 }
 
 /** Adds a statement. Returns the same matrix if it has an equally new or newer one of that pair. */

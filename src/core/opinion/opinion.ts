@@ -28,14 +28,14 @@ export type Opinion = "ok" | "suspected" | "dead";
 /** Statements contain the index of an opinion, so the order never changes. */
 export const opinions: readonly Opinion[] = ["ok", "suspected", "dead"];
 
-/** The reason for an opinion, in numbers. {@link reasonText} puts it into words. */
+/** The reason for an opinion, in numbers. {@link reasonText} formats it. */
 export interface Reason {
   readonly code: ReasonCode;
   /** Since when, in POSIX milliseconds on the clock of the host that states it. */
   readonly sinceMs: number;
   /** Rounds without a block. */
   readonly rounds: number;
-  /** Probes without an answer. */
+  /** Probes that timed out. */
   readonly unanswered: number;
 }
 /** Statements contain the index of a code, so the order never changes. */
@@ -48,7 +48,7 @@ export interface Statement {
   readonly about: Author;
   readonly opinion: Opinion;
   readonly reason: Reason;
-  /** Rises with every statement of `by`. The highest one counts. */
+  /** Increases with every statement of `by`. The highest one counts. */
   readonly serial: number;
 }
 
@@ -100,7 +100,7 @@ const opinionShape: Shape<Opinion> = (value, what) => {
   return name;
 };
 
-function bodyOf({ group, epoch }: Scope, statement: Statement): Uint8Array {
+function encodeBody({ group, epoch }: Scope, statement: Statement): Uint8Array {
   return encode([fromHex(group), epoch, statementValue(statement)]);
 }
 
@@ -115,8 +115,8 @@ export function signStatement(
   statement: Statement,
   signer: Pick<Signer, "sign">,
 ): SignedStatement {
-  const body = bodyOf(scope, statement);
-  assert(body.length <= bodyBytesMax, "readers accept the opinion");
+  const body = encodeBody(scope, statement);
+  assert(body.length <= bodyBytesMax, "decoders accept the opinion");
   const signature = signer.sign(signingBytes("opinion", taggedDigest("opinion", body)));
   return { statement, wire: encode([body, signature]) };
 }
@@ -161,21 +161,21 @@ export function readStatement(
   const { group, epoch, statement } = decoded.value;
   if (group !== network.group || epoch !== network.epoch)
     return fail("WRONG_GROUP", "the opinion is from another group or epoch");
-  const maker = network.writers[statement.by];
+  const author = network.writers[statement.by];
   const isAboutOther = statement.by !== statement.about;
-  if (maker === undefined || network.writers[statement.about] === undefined || !isAboutOther)
-    return fail("UNKNOWN_WRITER", "an opinion is by one writer about another");
+  if (author === undefined || network.writers[statement.about] === undefined || !isAboutOther)
+    return fail("UNKNOWN_WRITER", "an opinion must be by one writer about another");
   const message = signingBytes("opinion", taggedDigest("opinion", body));
-  if (!verifier.verify(maker.nodeKey, message, signature))
-    return fail("BAD_SIGNATURE", `the opinion is not signed by ${maker.name}`);
+  if (!verifier.verify(author.nodeKey, message, signature))
+    return fail("BAD_SIGNATURE", `the opinion is not signed by ${author.name}`);
   return ok({ statement, wire });
 }
 
-/** The last time that a date can show, POSIX milliseconds. */
+/** The latest time that a `Date` can represent, POSIX milliseconds. */
 const lastDateMs = 8.64e15;
-assert(2 ** 48 <= lastDateMs, "a date can show the time of every reason");
+assert(2 ** 48 <= lastDateMs, "a Date can represent the time of every reason");
 
-/** Puts a reason into words: `no block for 412 rounds, 3 probes unanswered since 12:04:10`. Times are UTC. */
+/** Formats a reason: `no block for 412 rounds, 3 probes unanswered since 12:04:10`. Times are UTC. */
 export function reasonText(
   opinion: Opinion,
   { code, sinceMs, rounds, unanswered }: Reason,

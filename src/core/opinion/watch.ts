@@ -54,16 +54,16 @@ export function detectorOf(
   }
 }
 
-interface Watched {
+interface MonitoredPeer {
   readonly author: Author;
   readonly detector: FailureDetector & { readonly activity: PeerActivity };
   /** The operator's opinion, which overrides the detector's. */
   operator: { readonly opinion: Opinion; readonly sinceMs: number } | undefined;
-  /** Decides for whom this host waits. */
+  /** Decides whether consensus waits for the host. */
   finding: Finding;
-  /** Whether the finding is shown: see {@link Watch.hasOpinionOn}. */
+  /** Whether the finding is shown: see {@link PeerMonitor.hasOpinionOn}. */
   isMet: boolean;
-  /** When the host was last probed, if it has not answered since. */
+  /** When the host was last probed, if it has not responded since. */
   probedMs: number | undefined;
   nextProbeMs: number;
 }
@@ -71,13 +71,13 @@ interface Watched {
 const noFinding: Finding = { opinion: "ok", code: "punctual", sinceMs: 0 };
 
 /**
- * What this host thinks of every other writer now. These opinions are local, and nothing but waiting depends on them.
+ * This host's current opinion of every other writer. The opinions are local, and only decide for whom consensus waits.
  */
 export class Watch {
-  /** Bound: one per writer; constant. */
-  readonly #hosts: readonly Watched[];
+  /** Bound: one per other writer. */
+  readonly #hosts: readonly MonitoredPeer[];
   readonly #probeEveryMs: number;
-  /** From when on silence counts even of hosts that never answered. */
+  /** From this time on, silence also counts against hosts that have never responded. */
   readonly #judgesAllMs: number;
 
   constructor(options: {
@@ -100,12 +100,12 @@ export class Watch {
     }));
   }
 
-  #of(author: Author): Watched | undefined {
+  #find(author: Author): MonitoredPeer | undefined {
     return this.#hosts.find((host) => host.author === author);
   }
 
   observe(author: Author, observation: Observation, atMs: number): void {
-    const host = this.#of(author);
+    const host = this.#find(author);
     host?.detector.observe(observation, atMs);
     if (observation.type === "heard" && host !== undefined) host.probedMs = undefined;
   }
@@ -124,12 +124,12 @@ export class Watch {
 
   /** Sets the operator's own opinion; `undefined` withdraws it. */
   say(author: Author, opinion: Opinion | undefined, atMs: number): void {
-    const host = this.#of(author);
+    const host = this.#find(author);
     if (host !== undefined)
       host.operator = opinion === undefined ? undefined : { opinion, sinceMs: atMs };
   }
 
-  /** Judges every host anew. Returns those with another opinion or reason than before, and those to probe now. */
+  /** Re-evaluates every host. Returns those whose opinion or reason changed, and those to probe now. */
   look(atMs: number): { readonly changed: readonly Author[]; readonly probe: readonly Author[] } {
     const changed: Author[] = [];
     const probe: Author[] = [];
@@ -141,13 +141,13 @@ export class Watch {
         host.operator !== undefined ||
         host.detector.activity.hasAnswered ||
         atMs >= this.#judgesAllMs;
-      const now = host.finding;
-      if (now.opinion !== before.opinion || now.code !== before.code) changed.push(host.author);
+      const after = host.finding;
+      if (after.opinion !== before.opinion || after.code !== before.code) changed.push(host.author);
     }
     return { changed, probe };
   }
 
-  #judge({ operator, detector }: Watched, atMs: number): Finding {
+  #judge({ operator, detector }: MonitoredPeer, atMs: number): Finding {
     if (operator !== undefined) return { ...operator, code: "operator" };
     const finding = detector.judge(atMs);
     assert(finding.sinceMs <= atMs, "an opinion is not from the future");
@@ -158,8 +158,8 @@ export class Watch {
     return finding;
   }
 
-  /** Whether to probe a host now. Only late hosts are probed, so a quiet network stays quiet. */
-  #takeProbe(host: Watched, atMs: number): boolean {
+  /** Whether to probe a host now. Only late hosts are probed, so an idle network has no traffic. */
+  #takeProbe(host: MonitoredPeer, atMs: number): boolean {
     const isSpaced = host.probedMs === undefined || host.probedMs < host.nextProbeMs;
     assert(isSpaced, "the next probe is later than the last one");
     assert((host.probedMs ?? atMs) <= atMs, "a probe was sent in the past");
@@ -174,13 +174,13 @@ export class Watch {
   }
 
   /** When to probe a host; `undefined` if it is not late. */
-  #probeAtMs({ detector: { activity }, nextProbeMs }: Watched): number | undefined {
+  #probeAtMs({ detector: { activity }, nextProbeMs }: MonitoredPeer): number | undefined {
     const { isLinked, owesMs } = activity;
     if (!isLinked || owesMs === undefined) return undefined;
     return Math.max(nextProbeMs, owesMs + this.#probeEveryMs);
   }
 
-  /** When to call {@link look} again if nothing is observed before; `undefined` if there is no need. */
+  /** When to call {@link poll} again if nothing is observed before; `undefined` if there is no need. */
   wakeAtMs(atMs: number): number | undefined {
     let earliest: number | undefined;
     for (const host of this.#hosts) {
@@ -192,22 +192,22 @@ export class Watch {
   }
 
   /**
-   * Whether to show this host's opinion on another one. None is shown on hosts that have not answered since its own
-   * start, until they would be dead: before that, it cannot tell whether they are missing or its own links.
+   * Whether to show this host's opinion on another one. If the other has not responded since this host started, none is
+   * shown until it would count as dead. Before that, the fault might be in this host's own links.
    */
   hasOpinionOn(author: Author): boolean {
-    return this.#of(author)?.isMet === true;
+    return this.#find(author)?.isMet === true;
   }
 
   opinionOn(author: Author): Opinion {
-    return this.#of(author)?.finding.opinion ?? "ok";
+    return this.#find(author)?.finding.opinion ?? "ok";
   }
 
   /** The reason for an opinion. `offsetMs` converts times of this clock to POSIX. */
   reasonFor(author: Author, offsetMs: number): Reason {
-    const { finding, detector } = defined(this.#of(author), "a host that is watched");
+    const { finding, detector } = defined(this.#find(author), "a host that is watched");
     const { activity } = detector;
-    assert(Number.isSafeInteger(activity.lag), "readers accept no fractions of rounds");
+    assert(Number.isSafeInteger(activity.lag), "decoders accept no fractions of rounds");
     const isOk = finding.code === "punctual" || finding.code === "operator";
     return {
       code: finding.code,

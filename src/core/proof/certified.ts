@@ -6,7 +6,7 @@ import { type CertifiedCheckpoint, type Verifier, verifyNote } from "../crypto/i
 export interface Trust {
   readonly network: Network;
   readonly verifier: Verifier;
-  /** Hops that led the network to its epoch, as far as they are remembered. */
+  /** The retained hops (epoch-change proofs) that led the network to its epoch. */
   readonly hops?: readonly Uint8Array[];
 }
 
@@ -19,19 +19,24 @@ export function certifiedBy(
   { network, verifier }: Trust,
   note: string,
 ): Result<CertifiedCheckpoint> {
-  const own = verifyNote(note, { ...network, verifier });
-  assert(!own.ok || own.value.signers.length >= network.quorum, "a quorum cosigned the checkpoint");
-  if (own.ok && isSinceStart(own.value, network.parent?.at)) return own;
+  const current = verifyNote(note, { ...network, verifier });
+  assert(
+    !current.ok || current.value.signers.length >= network.quorum,
+    "a quorum cosigned the checkpoint",
+  );
+  if (current.ok && isSinceStart(current.value, network.parent?.at)) return current;
   for (const next of lineageOf(network)) {
     const { parent } = next;
     if (parent === undefined) continue;
-    const before = verifyNote(note, { ...parent.network, verifier });
-    const isCertified = !before.ok || before.value.signers.length >= parent.network.quorum;
+    const earlier = verifyNote(note, { ...parent.network, verifier });
+    const isCertified = !earlier.ok || earlier.value.signers.length >= parent.network.quorum;
     assert(isCertified, "a quorum of the earlier committee cosigned the checkpoint");
-    if (before.ok && isUpToEnd(before.value, parent.at))
-      return ok(capLease(before.value, endOfParentMs(next, verifier)));
+    if (earlier.ok && isUpToEnd(earlier.value, parent.at))
+      return ok(capLease(earlier.value, endOfParentMs(next, verifier)));
   }
-  return own.ok ? fail("OTHER_EPOCH", "another committee certifies logs of this size") : own;
+  return current.ok
+    ? fail("OTHER_EPOCH", "another committee certifies logs of this size")
+    : current;
 }
 
 /** Whether a checkpoint is from after the start of the epoch or group. At the start itself, the roots must be equal. */
@@ -53,8 +58,9 @@ function isUpToEnd({ checkpoint }: CertifiedCheckpoint, end: NetworkParent["at"]
 const clockSkewS = 60;
 
 /**
- * When the committee before a network ended. A group begins at the time of the last commit, which is long ago in a quiet
- * network. Its members have signed a checkpoint whose lease shows that the parent still worked then.
+ * When a network's previous committee ended. After a split, a group begins at the time of the last commit, which is
+ * long ago in an idle network. Its members have signed a checkpoint whose lease shows that the parent still worked
+ * later.
  */
 function endOfParentMs({ parent, group, startMs }: Network, verifier: Verifier): number {
   if (parent === undefined || parent.network.group === group) return startMs;
@@ -65,6 +71,6 @@ function endOfParentMs({ parent, group, startMs }: Network, verifier: Verifier):
 /** Caps a lease at the end of its committee's epoch: an old committee cannot vouch for a later time. */
 function capLease(certified: CertifiedCheckpoint, endMs: number): CertifiedCheckpoint {
   assert(certified.leaseS <= certified.newestS, "a lease is no newer than its cosignatures");
-  const mostS = Math.ceil(endMs / 1000) + clockSkewS;
-  return { ...certified, leaseS: Math.min(certified.leaseS, mostS) };
+  const leaseMaxS = Math.ceil(endMs / 1000) + clockSkewS;
+  return { ...certified, leaseS: Math.min(certified.leaseS, leaseMaxS) };
 }

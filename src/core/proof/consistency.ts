@@ -17,30 +17,30 @@ export interface ConsistencyProof {
   readonly older: string;
   readonly newer: string;
   readonly hashes: readonly Uint8Array[];
-  /** Hops to the epochs of both checkpoints, for clients that have only the genesis. */
+  /** Hops (epoch-change proofs) to the epochs of both checkpoints, for clients that have only the genesis. */
   readonly hops?: readonly Uint8Array[];
 }
 
 const header = "smalti/consistency@v1";
-/** Hashes of one proof, at most. */
+/** Most hashes in one proof. */
 const hashesMax = 128;
 assert(
   2 * limits.noteBytesMax + hashesMax * 45 < limits.proofBytesMax / 2,
-  "a proof has room for two notes, all hashes and some hops",
+  "two notes, all hashes and some hops fit a proof",
 );
 
 /** The proof as text: a header, perhaps hops, the hashes in base64, and the two checkpoint notes. */
 export function writeConsistency({ older, newer, hashes, hops = [] }: ConsistencyProof): string {
-  assert(hashes.length <= hashesMax, "readers accept the proof");
+  assert(hashes.length <= hashesMax, "decoders accept the proof");
   const hopLines = hops.map((hop) => `hop ${toBase64(hop)}`);
   return `${[header, ...hopLines, ...hashes.map(toBase64)].join("\n")}\n\n${older}\n${newer}`;
 }
 
 /** Reads a proof from any source without verifying it. Fault: MALFORMED_PROOF. */
-export function readConsistency(written: string): Result<ConsistencyProof> {
-  if (written.length > limits.proofBytesMax)
-    return fail("MALFORMED_PROOF", `a proof is no longer than ${limits.proofBytesMax} bytes`);
-  const [head = "", oldBody, oldLines, newBody, newLines, ...more] = written.split("\n\n");
+export function readConsistency(text: string): Result<ConsistencyProof> {
+  if (text.length > limits.proofBytesMax)
+    return fail("MALFORMED_PROOF", `a proof must not be longer than ${limits.proofBytesMax} bytes`);
+  const [head = "", oldBody, oldLines, newBody, newLines, ...more] = text.split("\n\n");
   const [first, ...lines] = head.split("\n");
   const hashLines = lines.filter((line) => !line.startsWith("hop "));
   const hops = lines.flatMap((line) =>
@@ -50,11 +50,11 @@ export function readConsistency(written: string): Result<ConsistencyProof> {
   if (newLines === undefined || more.length > 0)
     return fail("MALFORMED_PROOF", "two checkpoints must follow the hashes");
   const hashes = hashLines.map((line) => fromBase64(line));
-  const sound = hashes.filter((hash) => hash?.length === 32) as Uint8Array[];
-  if (sound.length !== hashes.length || sound.length > hashesMax)
+  const validHashes = hashes.filter((hash) => hash?.length === 32) as Uint8Array[];
+  if (validHashes.length !== hashes.length || validHashes.length > hashesMax)
     return fail("MALFORMED_PROOF", "a hash is not 32 bytes of base64");
   const [older, newer] = [`${oldBody}\n\n${oldLines}\n`, `${newBody}\n\n${newLines}`];
-  return ok({ older, newer, hashes: sound, hops });
+  return ok({ older, newer, hashes: validHashes, hops });
 }
 
 /** Two certified checkpoints of one log; `older` is not longer than `newer`. */
@@ -67,10 +67,10 @@ export interface Consistent {
  * Checks that both checkpoints are certified, and that the older log is a prefix of the newer one. Faults: MALFORMED_*,
  * WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM, INCONSISTENT.
  */
-export function checkConsistency(known: Trust, written: string): Result<Consistent> {
-  const proof = readConsistency(written);
+export function checkConsistency(initialTrust: Trust, text: string): Result<Consistent> {
+  const proof = readConsistency(text);
   if (!proof.ok) return proof;
-  const trust = extendTrust(known, proof.value.hops ?? []);
+  const trust = extendTrust(initialTrust, proof.value.hops ?? []);
   const older = certifiedBy(trust, proof.value.older);
   if (!older.ok) return older;
   const newer = certifiedBy(trust, proof.value.newer);

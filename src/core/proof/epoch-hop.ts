@@ -26,7 +26,7 @@ import type { Trust } from "./certified.ts";
 import { isRefounding, refoundedNetwork } from "./refounding.ts";
 
 /**
- * Proves the step from one epoch to the next: the last checkpoint of the old committee, the log leaf that names the new
+ * A hop is an epoch-change proof: the last checkpoint of the old committee, the log leaf that names the new
  * configuration, and that configuration. A client that trusts the old committee needs nothing else.
  */
 export interface EpochHop {
@@ -50,7 +50,7 @@ assert(
 /** Encodes a hop for storage and transport. */
 export function encodeHop(hop: EpochHop): Uint8Array {
   const { group, epoch, note, leafIndex, leaf, hashes, configuration } = hop;
-  assert(hashes.length <= 64 && leaf.length <= 256, "readers accept the hop");
+  assert(hashes.length <= 64 && leaf.length <= 256, "decoders accept the hop");
   assert(configuration.epoch === epoch + 1, "a hop leads to the next epoch");
   const next = encodeConfiguration(configuration);
   return encode([1, fromHex(group), epoch, note, leafIndex, leaf, hashes, next]);
@@ -87,37 +87,37 @@ function readHop(wire: Uint8Array): Result<EpochHop> {
  * those of {@link verifyNote}, WRONG_PROOF, GENESIS_*, the algorithm's, and those of {@link refoundedNetwork}.
  */
 export function hopTo(trust: Trust, wire: Uint8Array): Result<Network> {
-  return isRefounding(wire) ? refoundedNetwork(trust, wire) : closedBy(trust, wire);
+  return isRefounding(wire) ? refoundedNetwork(trust, wire) : verifyOrdinaryHop(trust, wire);
 }
 
 /** Verifies an ordinary hop, in which the old committee closed its epoch and certified the next configuration. */
-function closedBy({ network, verifier }: Trust, wire: Uint8Array): Result<Network> {
+function verifyOrdinaryHop({ network, verifier }: Trust, wire: Uint8Array): Result<Network> {
   const decoded = readHop(wire);
   if (!decoded.ok) return decoded;
   const { group, epoch, note, leafIndex, leaf, hashes, configuration } = decoded.value;
-  if (group !== network.group) return fail("WRONG_GROUP", "the hop is of another network");
+  if (group !== network.group) return fail("WRONG_GROUP", "the hop is from another network");
   if (epoch !== network.epoch)
     return fail("OTHER_EPOCH", `the hop leads from epoch ${epoch}, not from ${network.epoch}`);
   const closing = verifyNote(note, { ...network, verifier });
   if (!closing.ok) return closing;
   const { size, root } = closing.value.checkpoint;
-  // It must be the second to last leaf. Only the state leaf follows, with which the log ends at every checkpoint.
+  // It must be the second to last leaf. Only the state leaf follows, because every checkpoint ends with one.
   const isAtEnd = leafIndex === size - 2;
   if (
     !isAtEnd ||
     !verifyInclusion({ hash: leafHash(leaf), index: leafIndex }, { size, root }, hashes)
   )
     return fail("WRONG_PROOF", "the leaf is not in the log that the old committee closed");
-  const said = decodeLeaf(leaf);
-  if (!said.ok) return said;
+  const decodedLeaf = decodeLeaf(leaf);
+  if (!decodedLeaf.ok) return decodedLeaf;
   const isNamed =
-    said.value.kind === "epoch" &&
-    said.value.epoch === epoch + 1 &&
+    decodedLeaf.value.kind === "epoch" &&
+    decodedLeaf.value.epoch === epoch + 1 &&
     configuration.epoch === epoch + 1 &&
-    said.value.configuration === configurationDigest(configuration);
-  if (!isNamed || said.value.kind !== "epoch")
+    decodedLeaf.value.configuration === configurationDigest(configuration);
+  if (!isNamed || decodedLeaf.value.kind !== "epoch")
     return fail("WRONG_PROOF", "the log names another configuration");
-  const { commit, tsMs } = said.value;
+  const { commit, tsMs } = decodedLeaf.value;
   const at = { size, root, note: closing.value.note, commit };
   return successorOf(network, { configuration, at, tsMs });
 }
@@ -128,8 +128,8 @@ export function extendTrust(trust: Trust, hops: Iterable<Uint8Array>): Trust {
 }
 
 /**
- * Follows hops in order and returns the network in the last epoch reached. Hops out of other epochs are skipped; they
- * cost no signature check. The first hop that does not verify ends the walk.
+ * Follows hops in order and returns the network in the last epoch reached. Hops from other epochs are skipped without a
+ * signature check. The first hop that does not verify ends the chain.
  */
 export function walkHops(trust: Trust, hops: Iterable<Uint8Array>): Network {
   let { network } = trust;

@@ -38,7 +38,7 @@ export interface VerifiedHead {
 /** JSON from an untrusted source. */
 type Json = Readonly<Record<string, unknown>>;
 
-function bytesOf(json: Json, field: string): Uint8Array | undefined {
+function base64Field(json: Json, field: string): Uint8Array | undefined {
   const value = json[field];
   return typeof value === "string" ? fromBase64(value) : undefined;
 }
@@ -46,19 +46,19 @@ function bytesOf(json: Json, field: string): Uint8Array | undefined {
 /** Extends trust along the hops that a proof carries, as far as they verify. */
 function withCarriedHops(trust: Trust, { epochs }: Json): Trust {
   if (!Array.isArray(epochs) || epochs.length > limits.hopsKept) return trust;
-  const wireOf = (hop: unknown) => (typeof hop === "string" ? fromBase64(hop) : undefined);
+  const decodeHop = (hop: unknown) => (typeof hop === "string" ? fromBase64(hop) : undefined);
   return extendTrust(
     trust,
-    epochs.map((hop) => wireOf(hop) ?? new Uint8Array(0)),
+    epochs.map((hop) => decodeHop(hop) ?? new Uint8Array(0)),
   );
 }
 
 /** Verifies the inclusion proof of a leaf. Faults: MALFORMED_PROOF, WRONG_PROOF, and those of the note. */
-function provenLeaf(
+function verifyLeaf(
   trust: Trust,
   json: Json,
 ): Result<{ readonly leaf: LogLeaf; readonly certified: CertifiedCheckpoint }> {
-  const leafBytes = bytesOf(json, "leaf");
+  const leafBytes = base64Field(json, "leaf");
   const { leafIndex, proof } = json;
   if (
     leafBytes === undefined ||
@@ -85,16 +85,16 @@ function provenLeaf(
 }
 
 /**
- * Verifies a server's answer for the newest state, or for the state at `height`. The newest state must be the last leaf
- * under its checkpoint: every certified log ends with the leaf of its state.
+ * Verifies a server's response for the newest state, or for the state at `height`. The newest state must be the last
+ * leaf under its checkpoint: every certified log ends with the leaf of its state.
  */
 export function verifyHead(trust: Trust, json: unknown, height?: number): Result<VerifiedHead> {
   if (typeof json !== "object" || json === null)
     return fail("MALFORMED_PROOF", "the proof is not an object");
-  const proven = provenLeaf(trust, json as Json);
+  const proven = verifyLeaf(trust, json as Json);
   if (!proven.ok) return proven;
   const { leaf, certified } = proven.value;
-  const bodyBytes = bytesOf(json as Json, "body");
+  const bodyBytes = base64Field(json as Json, "body");
   const body: Result<StateBody> =
     bodyBytes === undefined
       ? fail("MALFORMED_PROOF", "the state is missing")
@@ -140,14 +140,14 @@ export interface VerifiedReceipt {
 }
 
 /** Verifies a receipt offline: record, leaf, log, cosignatures, and the resulting state. */
-export function verifyReceipt(known: Trust, json: unknown): Result<VerifiedReceipt> {
+export function verifyReceipt(initialTrust: Trust, json: unknown): Result<VerifiedReceipt> {
   if (typeof json !== "object" || json === null)
     return fail("MALFORMED_PROOF", "the receipt is not an object");
   const receipt = json as Json;
-  const trust = withCarriedHops(known, receipt);
-  const wire = bytesOf(receipt, "record");
+  const trust = withCarriedHops(initialTrust, receipt);
+  const wire = base64Field(receipt, "record");
   if (wire === undefined) return fail("MALFORMED_PROOF", "the record is missing");
-  const proven = provenLeaf(trust, receipt);
+  const proven = verifyLeaf(trust, receipt);
   if (!proven.ok) return proven;
   const { leaf, certified } = proven.value;
   if (leaf.kind === "policy" || leaf.kind === "change")
@@ -198,16 +198,18 @@ function verifyDecisionReceipt(
   if (state !== undefined && !state.ok) return state;
   const { outcome, height } = leaf;
   const { record } = change.value;
-  const said = receipt["conflicts"];
+  const reasons = receipt["conflicts"];
   return ok({
     id: leaf.id,
     outcome,
     height,
     tree: "",
     publisher: "publisher" in record ? record.publisher : "",
-    // The reason for a refusal is the server's word.
+    // The reason for a refusal comes from the server and is not verified.
     conflicts:
-      isPolicy || !Array.isArray(said) ? [] : said.filter((one) => typeof one === "string"),
+      isPolicy || !Array.isArray(reasons)
+        ? []
+        : reasons.filter((reason) => typeof reason === "string"),
     source: "",
     state: state?.value,
     signers: certified.signers,

@@ -1,3 +1,12 @@
+/**
+ * Offline verification: everything that a client needs to check a server's claims against the genesis.
+ *
+ * Start with `certified.ts`: `Trust` names the network, and a checkpoint counts if a quorum of its epoch cosigned it.
+ * A hop is an epoch-change proof, signed by the old committee (`epoch-hop.ts`) or, if that is lost, by administrators
+ * (`refounding.ts`). The other files prove something under a checkpoint: the head and receipts, a path, the
+ * consistency of the transparency log, a snapshot, and messages that execution skipped.
+ */
+
 export { certifiedBy, type Trust } from "./certified.ts";
 export {
   type Consistent,

@@ -22,7 +22,7 @@ import { entryIn, provenState, type StateProof } from "./state-proof.ts";
 export interface PathProof extends StateProof {
   /** `TREE/path`; a tree's name alone means its root directory. */
   readonly path: string;
-  /** Hops to the epoch of the checkpoint, for clients that have only the genesis. */
+  /** Hops (epoch-change proofs) to the epoch of the checkpoint, for clients that have only the genesis. */
   readonly hops?: readonly Uint8Array[];
 }
 
@@ -38,14 +38,14 @@ export interface ProvenPath {
   readonly signers: readonly string[];
   /** Time at which a quorum had confirmed that the checkpoint is the newest, POSIX seconds. */
   readonly leaseS: number;
-  /** Whether the checkpoint knows no later state. */
+  /** Whether this is the last state under the checkpoint. */
   readonly isNewest: boolean;
 }
 
 const header = "c2sp.org/tlog-proof@v1";
 assert(
   limits.noteBytesMax + 1.4 * limits.hopBytesMax < limits.proofBytesMax,
-  "a proof has room for a note and a hop in base64",
+  "a note and a hop in base64 fit a proof",
 );
 
 interface Extra {
@@ -72,42 +72,42 @@ const extraShape: Shape<Extra> = (value, what) => {
 /** The proof as text. */
 export function writePathProof(proof: PathProof): string {
   const { path, leaf, body, nodes, hops = [] } = proof;
-  assert(proof.hashes.length <= 64, "readers accept the proof");
+  assert(proof.hashes.length <= 64, "decoders accept the proof");
   const extra = encode([path, leaf, body, nodes, ...(hops.length === 0 ? [] : [hops])]);
   const lines = [header, `extra ${toBase64(extra)}`, `index ${proof.leafIndex}`];
   return `${[...lines, ...proof.hashes.map(toBase64)].join("\n")}\n\n${proof.note}`;
 }
 
 /** Reads a proof from any source without verifying it. Fault: MALFORMED_PROOF. */
-export function readPathProof(written: string): Result<PathProof> {
-  if (written.length > limits.proofBytesMax)
-    return fail("MALFORMED_PROOF", `a proof is no longer than ${limits.proofBytesMax} bytes`);
-  const gap = written.indexOf("\n\n");
-  const [first, extraLine, indexLine, ...hashLines] = written
+export function readPathProof(proofFile: string): Result<PathProof> {
+  if (proofFile.length > limits.proofBytesMax)
+    return fail("MALFORMED_PROOF", `a proof must not be longer than ${limits.proofBytesMax} bytes`);
+  const gap = proofFile.indexOf("\n\n");
+  const [first, extraLine, indexLine, ...hashLines] = proofFile
     .slice(0, Math.max(gap, 0))
     .split("\n");
   if (first !== header) return fail("MALFORMED_PROOF", `the first line is not ${header}`);
   const index = /^index (0|[1-9]\d{0,15})$/.exec(indexLine ?? "")?.[1];
   if (index === undefined) return fail("MALFORMED_PROOF", "the third line is not the leaf's index");
   const hashes = hashLines.map((line) => fromBase64(line));
-  const sound = hashes.filter((hash) => hash?.length === 32) as Uint8Array[];
-  if (sound.length !== hashes.length || sound.length > 64)
+  const validHashes = hashes.filter((hash) => hash?.length === 32) as Uint8Array[];
+  if (validHashes.length !== hashes.length || validHashes.length > 64)
     return fail("MALFORMED_PROOF", "a hash is not 32 bytes of base64");
   const wire = extraLine?.startsWith("extra ") ? fromBase64(extraLine.slice(6)) : undefined;
   if (wire === undefined) return fail("MALFORMED_PROOF", "the second line has no extra data");
   const extra = read(wire, extraShape, "proof");
   if (!extra.ok) return fail("MALFORMED_PROOF", extra.error.detail);
   assert(gap >= header.length, "the note follows the header");
-  const note = written.slice(gap + 2);
-  return ok({ ...extra.value, leafIndex: Number(index), hashes: sound, note });
+  const note = proofFile.slice(gap + 2);
+  return ok({ ...extra.value, leafIndex: Number(index), hashes: validHashes, note });
 }
 
 /**
  * Verifies a proof with the genesis alone: cosignatures, log, state and directories. Of a file's content it proves only
  * digest and size. Faults: MALFORMED_*, WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM, WRONG_PROOF, INCOMPLETE_PROOF, BAD_PATH.
  */
-export function checkPathProof(trust: Trust, written: string): Result<ProvenPath> {
-  const proof = readPathProof(written);
+export function checkPathProof(trust: Trust, proofFile: string): Result<ProvenPath> {
+  const proof = readPathProof(proofFile);
   if (!proof.ok) return proof;
   const certified = certifiedBy(extendTrust(trust, proof.value.hops ?? []), proof.value.note);
   if (!certified.ok) return certified;
@@ -122,14 +122,14 @@ export function checkPathProof(trust: Trust, written: string): Result<ProvenPath
   if (!entry.ok) return entry;
   const { height } = body;
   const isNewest = proof.value.leafIndex === checkpoint.size - 1;
-  const of = { path, height, tsMs, entry: entry.value };
-  return ok({ ...of, logSize: checkpoint.size, signers, leaseS, isNewest });
+  const proven = { path, height, tsMs, entry: entry.value };
+  return ok({ ...proven, logSize: checkpoint.size, signers, leaseS, isNewest });
 }
 
 /** Decodes the bytes of a proof file as strict UTF-8. Fault: MALFORMED_PROOF. */
 export function proofText(bytes: Uint8Array): Result<string> {
-  const written = fromUtf8(bytes);
-  return written === undefined || utf8(written).length > limits.proofBytesMax
+  const proofFile = fromUtf8(bytes);
+  return proofFile === undefined || utf8(proofFile).length > limits.proofBytesMax
     ? fail("MALFORMED_PROOF", "the file is not a proof")
-    : ok(written);
+    : ok(proofFile);
 }

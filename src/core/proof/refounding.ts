@@ -50,8 +50,8 @@ import { decodeLeaf } from "../mirror/index.ts";
 import type { Trust } from "./certified.ts";
 
 /**
- * The way out of an epoch whose committee is lost, so that no quorum can close the epoch. A threshold of that epoch's
- * administrators names the last certified checkpoint and the committee that continues from there. Whatever was
+ * Disaster recovery for an epoch whose committee is lost, so that no quorum can close the epoch. A threshold of that
+ * epoch's administrators names the last certified checkpoint and the committee that continues from there. Whatever was
  * acknowledged later is lost if no survivor has it.
  */
 export interface Refounding {
@@ -67,30 +67,38 @@ export interface Refounding {
   readonly configuration: EpochConfiguration;
   /** Requests of the new writers, which prove that each has its keys. */
   readonly joining: readonly JoinRequest[];
-  /** Time of the refounding, POSIX milliseconds. The order's clock continues from here. */
+  /** Time of the refounding, POSIX milliseconds. Order time continues from here. */
   readonly timeMs: number;
 }
 
 /** Version of the encoding. An ordinary hop has 1 in the same field. */
 const version = 2;
 
-function bodyOf(refounding: Refounding): Uint8Array {
+function encodeBody(refounding: Refounding): Uint8Array {
   const { group, epoch, note, leafIndex, leaf, hashes, configuration, joining, timeMs } =
     refounding;
-  assert(hashes.length <= 64 && leaf.length <= 256, "readers accept the refounding");
+  assert(hashes.length <= 64 && leaf.length <= 256, "decoders accept the refounding");
   assert(configuration.epoch === epoch + 1, "a refounding leads to the next epoch");
   return encode([
-    ...[fromHex(group), epoch, note, leafIndex, leaf, hashes],
-    ...[encodeConfiguration(configuration), joining.map(joinRequestValue), timeMs],
+    fromHex(group),
+    epoch,
+    note,
+    leafIndex,
+    leaf,
+    hashes,
+    encodeConfiguration(configuration),
+    joining.map(joinRequestValue),
+    timeMs,
   ]);
 }
 
-const documentOf = (body: Uint8Array): Digest => taggedDigest("refounding", body);
-const signedBytes = (body: Uint8Array): Uint8Array => signingBytes("refounding", documentOf(body));
+const documentDigest = (body: Uint8Array): Digest => taggedDigest("refounding", body);
+const signedBytes = (body: Uint8Array): Uint8Array =>
+  signingBytes("refounding", documentDigest(body));
 
 /** Encodes a refounding with the signatures of some administrators. It is stored and served like any hop. */
 export function signRefounding(refounding: Refounding, signers: readonly Signer[]): Uint8Array {
-  return signedRefounding(bodyOf(refounding), signers, []);
+  return encodeSigned(encodeBody(refounding), signers, []);
 }
 
 /** Adds signatures to a signed refounding. Faults: MALFORMED_*, NOT_CANONICAL. */
@@ -100,10 +108,10 @@ export function addRefoundingSignatures(
 ): Result<Uint8Array> {
   const envelope = read(wire, envelopeShape, "refounding");
   if (!envelope.ok) return envelope;
-  return ok(signedRefounding(envelope.value.body, signers, envelope.value.signatures));
+  return ok(encodeSigned(envelope.value.body, signers, envelope.value.signatures));
 }
 
-/** An administrator's signature under a refounding that others sign, too. */
+/** Returns one administrator's signature on a refounding, to be combined with those of others. */
 export function refoundingSignature(wire: Uint8Array, signer: Signer): Uint8Array {
   const envelope = read(wire, envelopeShape, "refounding");
   assert(envelope.ok, "the caller made the document");
@@ -117,18 +125,22 @@ export function withRefoundingSignatures(
 ): Uint8Array {
   const envelope = read(wire, envelopeShape, "refounding");
   assert(envelope.ok, "the caller made the document");
-  return signedRefounding(envelope.value.body, [], signatures);
+  return encodeSigned(envelope.value.body, [], signatures);
 }
 
-function signedRefounding(
+function encodeSigned(
   body: Uint8Array,
   signers: readonly Signer[],
-  before: readonly Signature[],
+  existing: readonly Signature[],
 ): Uint8Array {
   const message = signedBytes(body);
-  const signatures = new Map(before);
+  const signatures = new Map(existing);
   for (const signer of signers) signatures.set(signer.publicKey, signer.sign(message));
-  return encode([version, body, [...signatures].map(([key, one]) => [fromHex(key), one])]);
+  return encode([
+    version,
+    body,
+    [...signatures].map(([key, signature]) => [fromHex(key), signature]),
+  ]);
 }
 
 type Signature = readonly [PublicKey, Uint8Array];
@@ -142,8 +154,8 @@ const envelopeShape: Shape<{
   readonly body: Uint8Array;
   readonly signatures: readonly Signature[];
 }> = (value, what) => {
-  const [of, body, signatures] = fields(3)(value, what);
-  require(of === version, `${what} is of version ${version}`);
+  const [encodedVersion, body, signatures] = fields(3)(value, what);
+  require(encodedVersion === version, `${what} is of version ${version}`);
   return {
     body: bytes(limits.hopBytesMax)(body, `${what}.body`),
     signatures: list(signatureShape, limits.administratorsMax)(signatures, `${what}.signatures`),
@@ -170,7 +182,7 @@ const bodyShape: Shape<Omit<Refounding, "configuration"> & { readonly next: Uint
 };
 
 /** A verified refounding, and the administrators that signed it. */
-interface ReadRefounding {
+interface VerifiedRefounding {
   readonly refounding: Refounding;
   readonly signers: readonly PublicKey[];
   /** The refounded network; `undefined` while signatures are missing. */
@@ -189,32 +201,36 @@ export function isRefounding(wire: Uint8Array): boolean {
 export function readRefounding(
   { network, verifier }: Trust,
   wire: Uint8Array,
-): Result<ReadRefounding> {
+): Result<VerifiedRefounding> {
   const envelope = read(wire, envelopeShape, "refounding");
   if (!envelope.ok) return envelope;
   const { body, signatures } = envelope.value;
   const decoded = read(body, bodyShape, "refounding");
   if (!decoded.ok) return decoded;
-  const { next, ...said } = decoded.value;
+  const { next, ...content } = decoded.value;
   const configuration = decodeConfiguration(next);
   if (!configuration.ok) return configuration;
-  const refounding: Refounding = { ...said, configuration: configuration.value };
-  if (said.group !== network.group) return fail("WRONG_GROUP", "the hop is of another network");
-  if (said.epoch !== network.epoch)
-    return fail("OTHER_EPOCH", `the hop leads from epoch ${said.epoch}, not from ${network.epoch}`);
-  const may = new Set(network.configuration.administrators);
+  const refounding: Refounding = { ...content, configuration: configuration.value };
+  if (content.group !== network.group)
+    return fail("WRONG_GROUP", "the hop is from another network");
+  if (content.epoch !== network.epoch)
+    return fail(
+      "OTHER_EPOCH",
+      `the hop leads from epoch ${content.epoch}, not from ${network.epoch}`,
+    );
+  const administrators = new Set(network.configuration.administrators);
   const message = signedBytes(body);
   // Signatures by other keys are ignored without verification.
   const signers = signatures.flatMap(([key, signature]) =>
-    may.delete(key) && verifier.verify(key, message, signature) ? [key] : [],
+    administrators.delete(key) && verifier.verify(key, message, signature) ? [key] : [],
   );
   assert(
-    may.size + signers.length <= network.configuration.administrators.length,
+    administrators.size + signers.length <= network.configuration.administrators.length,
     "no administrator counts twice",
   );
   if (signers.length === 0) return fail("NOT_ADMINISTRATOR", "no administrator has signed it");
-  const refounded = { timeMs: said.timeMs, document: documentOf(body), signers };
-  const founded = foundedBy(refounding, { network, verifier }, refounded);
+  const refounded = { timeMs: content.timeMs, document: documentDigest(body), signers };
+  const founded = buildRefounded(refounding, { network, verifier }, refounded);
   if (!founded.ok) return founded;
   const isDecided = signers.length >= network.configuration.threshold;
   return ok({ refounding, signers, network: isDecided ? founded.value : undefined });
@@ -228,16 +244,16 @@ export function verifyLastCheckpoint(
   { network, verifier }: Trust,
   note: string,
 ): Result<CertifiedCheckpoint> {
-  const own = verifyNote(note, { ...network, verifier });
+  const current = verifyNote(note, { ...network, verifier });
   const { parent } = network;
-  if (own.ok || parent === undefined) return own;
+  if (current.ok || parent === undefined) return current;
   // Hosts may have different cosignatures under the closing checkpoint, so size and root decide, not the note.
   const end = verifyNote(note, { ...parent.network, verifier });
   const { size, root } = end.ok ? end.value.checkpoint : { size: -1, root: new Uint8Array(0) };
-  return size === parent.at.size && equalBytes(root, parent.at.root) ? end : own;
+  return size === parent.at.size && equalBytes(root, parent.at.root) ? end : current;
 }
 
-function foundedBy(
+function buildRefounded(
   { note, leafIndex, leaf, hashes, configuration, joining, timeMs }: Refounding,
   { network, verifier }: Trust,
   refounded: NonNullable<NetworkParent["at"]["refounded"]>,
@@ -247,14 +263,18 @@ function foundedBy(
   if (!certified.ok) return certified;
   const { size, root } = certified.value.checkpoint;
   const commit = decodeLeaf(leaf);
-  const isIn = verifyInclusion({ hash: leafHash(leaf), index: leafIndex }, { size, root }, hashes);
-  if (!isIn || !commit.ok || commit.value.kind !== "commit")
+  const isIncluded = verifyInclusion(
+    { hash: leafHash(leaf), index: leafIndex },
+    { size, root },
+    hashes,
+  );
+  if (!isIncluded || !commit.ok || commit.value.kind !== "commit")
     return fail("WRONG_PROOF", "the commit is not in the certified log");
   assert(leafIndex < size, "a proven leaf is in the log");
   if (configuration.epoch !== network.epoch + 1 || timeMs < commit.value.tsMs)
     return fail("WRONG_PROOF", "the hop skips an epoch, or leads into the past");
   const old = new Set(network.writers.map(({ nodeKey }) => nodeKey));
-  const isOwn = configuration.members.every(
+  const haveAllSigned = configuration.members.every(
     (member) =>
       old.has(member.nodeKey) ||
       joining.some(
@@ -263,11 +283,11 @@ function foundedBy(
           isJoinRequestSigned(network.group, { ...join, member }, verifier),
       ),
   );
-  if (!isOwn) return fail("NOT_POSSESSED", "a new writer has not signed with all its keys");
-  const fault = configuration.members.map(addressFault).find((one) => one !== undefined);
+  if (!haveAllSigned) return fail("NOT_POSSESSED", "a new writer has not signed with all its keys");
+  const fault = configuration.members.map(addressFault).find((problem) => problem !== undefined);
   if (fault !== undefined) return fail("BAD_CHANGE", fault);
-  const { index, digest: name } = commit.value;
-  const at = { size, root, note: certified.value.note, commit: { index, digest: name } };
+  const { index, digest: commitDigest } = commit.value;
+  const at = { size, root, note: certified.value.note, commit: { index, digest: commitDigest } };
   return successorOf(network, {
     configuration,
     at: { ...at, refounded },
@@ -279,8 +299,8 @@ function foundedBy(
 const clockSkewS = 60;
 
 /**
- * Whether a note proves that the committee declared lost is alive. Then it certified a longer log than the network was
- * refounded from, or signed after the refounding, and two networks share one name.
+ * Whether a note proves that the committee declared lost is alive: it certified a longer log than the network was
+ * refounded from, or signed after the refounding. Two networks then share one identity.
  */
 export function isAliveAfter(
   { parent, group }: Network,

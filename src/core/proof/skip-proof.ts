@@ -7,7 +7,7 @@ import { certifiedBy, type Trust } from "./certified.ts";
 /** Skips on a full page of `GET /.smalti/v1/skips`. A shorter page is the last one. */
 export const skipsPerPage = 64;
 
-/** A skip that the certified log records. */
+/** A message that execution skipped because it threw, as the certified log records it. */
 export interface ProvenSkip {
   readonly skip: SkipLeaf;
   readonly leafIndex: number;
@@ -44,25 +44,25 @@ function verifySkip(network: Network, entry: Json, checkpoint: Checkpoint): Resu
   const { leafIndex, leaf, proof } = entry;
   if (typeof leafIndex !== "number" || !Array.isArray(proof) || proof.length > 64)
     return fail("MALFORMED_PROOF", "a skip lacks its leafIndex or proof");
-  const [bytes, hashes] = [bytesOf(leaf), proof.map(bytesOf)];
+  const [bytes, hashes] = [decodeBase64(leaf), proof.map(decodeBase64)];
   if (hashes.some(({ length }) => length !== 32))
     return fail("MALFORMED_PROOF", "a proof hash is not 32 bytes of base64");
   if (!verifyInclusion({ hash: leafHash(bytes), index: leafIndex }, checkpoint, hashes))
     return fail("WRONG_PROOF", "the skip is not in the log that the writers cosigned");
   const decoded = decodeLeaf(bytes);
   if (!decoded.ok || decoded.value.kind !== "skip")
-    return fail("WRONG_PROOF", "the leaf is no skip");
+    return fail("WRONG_PROOF", "the leaf is not a skip");
   const skip = decoded.value;
   // The keys of a past committee may be stolen. They must not change how later epochs execute.
   const lineage = lineageOf(network);
-  const at = lineage.findLastIndex(({ parent }) => (parent?.at.size ?? 0) <= leafIndex);
-  const lastCommit = lineage[at + 1]?.parent?.at.commit.index ?? Number.POSITIVE_INFINITY;
-  if (skip.epoch !== lineage[at]?.epoch || skip.commit.index > lastCommit)
+  const epochIndex = lineage.findLastIndex(({ parent }) => (parent?.at.size ?? 0) <= leafIndex);
+  const lastCommit = lineage[epochIndex + 1]?.parent?.at.commit.index ?? Number.POSITIVE_INFINITY;
+  if (skip.epoch !== lineage[epochIndex]?.epoch || skip.commit.index > lastCommit)
     return fail("WRONG_PROOF", "the skip names a commit of another epoch");
-  const author = skip.author === undefined ? undefined : lineage[at].writers[skip.author];
+  const author = skip.author === undefined ? undefined : lineage[epochIndex].writers[skip.author];
   return ok({ skip, leafIndex, authorName: author?.name });
 }
 
-function bytesOf(base64: unknown): Uint8Array {
+function decodeBase64(base64: unknown): Uint8Array {
   return (typeof base64 === "string" ? fromBase64(base64) : undefined) ?? new Uint8Array(0);
 }

@@ -28,7 +28,7 @@ interface SnapshotOffer {
 
 /** Encodes an offer for transport. */
 export function encodeOffer({ group, leafIndex, leaf, hashes, note }: SnapshotOffer): Uint8Array {
-  assert(hashes.length <= 64 && leaf.length <= 256, "readers accept the offer");
+  assert(hashes.length <= 64 && leaf.length <= 256, "decoders accept the offer");
   return encode([1, fromHex(group), leafIndex, leaf, hashes, note]);
 }
 
@@ -57,21 +57,24 @@ export function verifyOffer(
   );
   if (!offer.ok) return offer;
   const { group, leafIndex, leaf, hashes, note } = offer.value;
-  if (group !== trust.network.group) return fail("WRONG_GROUP", "the offer is of another network");
+  if (group !== trust.network.group)
+    return fail("WRONG_GROUP", "the offer is from another network");
   const certified = certifiedBy(trust, note);
   if (!certified.ok) return certified;
-  const place = { hash: leafHash(leaf), index: leafIndex };
-  const named = decodeLeaf(leaf);
-  if (!verifyInclusion(place, certified.value.checkpoint, hashes) || !named.ok)
+  const logEntry = { hash: leafHash(leaf), index: leafIndex };
+  const decodedLeaf = decodeLeaf(leaf);
+  if (!verifyInclusion(logEntry, certified.value.checkpoint, hashes) || !decodedLeaf.ok)
     return fail("WRONG_PROOF", "the leaf is not in the certified log");
   assert(leafIndex < certified.value.checkpoint.size, "a proven leaf is in the log");
-  if (named.value.kind !== "snapshot") return fail("WRONG_PROOF", "the leaf names no snapshot");
-  const { epoch, digest: name, bytes: length } = named.value;
+  if (decodedLeaf.value.kind !== "snapshot")
+    return fail("WRONG_PROOF", "the leaf names no snapshot");
+  const { epoch, digest: snapshotDigest, bytes: length } = decodedLeaf.value;
   assert(length <= limits.snapshotListBytesMax, "a list that the log names can be read");
-  const began = epochOf(trust.network, epoch)?.parent?.at.size;
-  if (began === undefined) return fail("OTHER_EPOCH", `epoch ${epoch} is not known here`);
+  const epochStartSize = epochOf(trust.network, epoch)?.parent?.at.size;
+  if (epochStartSize === undefined)
+    return fail("OTHER_EPOCH", `epoch ${epoch} is unknown to this host`);
   // After a split, a group restarts its epoch numbers in the same log.
-  return leafIndex >= began
-    ? ok({ epoch, digest: name, bytes: length })
-    : fail("OTHER_EPOCH", "the leaf is of the group from which this one split");
+  return leafIndex >= epochStartSize
+    ? ok({ epoch, digest: snapshotDigest, bytes: length })
+    : fail("OTHER_EPOCH", "the leaf belongs to the group from which this one split");
 }

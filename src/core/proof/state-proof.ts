@@ -49,7 +49,7 @@ export function stateProofValue(proof: StateProof): Value {
 const noteMax = 32_768;
 assert(
   limits.committeeWritersMax * 256 < noteMax,
-  "a proof has room for the cosignatures of the largest committee",
+  "the cosignatures of the largest committee fit a proof",
 );
 
 /** Reads a proof without verifying it. */
@@ -77,27 +77,27 @@ export function provenState(
   proof: Pick<StateProof, "leaf" | "leafIndex" | "hashes" | "body">,
   { size, root }: Pick<Checkpoint, "size" | "root">,
 ): Result<ProvenState> {
-  const place = { hash: leafHash(proof.leaf), index: proof.leafIndex };
-  if (!verifyInclusion(place, { size, root }, proof.hashes))
+  const logEntry = { hash: leafHash(proof.leaf), index: proof.leafIndex };
+  if (!verifyInclusion(logEntry, { size, root }, proof.hashes))
     return fail("WRONG_PROOF", "the leaf is not in the log that the writers cosigned");
   assert(proof.leafIndex < size, "a proven leaf is in the log");
   const leaf = decodeLeaf(proof.leaf);
   if (!leaf.ok) return leaf;
   const body = decodeStateBody(proof.body);
   if (!body.ok) return body;
-  const isOfLeaf =
+  const matchesLeaf =
     leaf.value.kind === "state" &&
     leaf.value.state === stateDigest(body.value) &&
     leaf.value.height === body.value.height;
-  if (!isOfLeaf || leaf.value.kind !== "state")
+  if (!matchesLeaf || leaf.value.kind !== "state")
     return fail("WRONG_PROOF", "the state is not the one in the log");
   return ok({ body: body.value, tsMs: leaf.value.tsMs });
 }
 
 /** A path to look up. */
-interface Way {
+interface PathQuery {
   readonly path: readonly string[];
-  /** Asked only about the nodes on the way. One that it refuses counts as missing. */
+  /** Called only for the nodes along the path. A node that it rejects counts as missing. */
   readonly isReadable?: (node: Uint8Array) => boolean;
 }
 
@@ -107,27 +107,27 @@ interface Way {
  */
 export function provenEntry(
   proof: StateProof,
-  about: Way & { readonly height: number },
-  by: { readonly network: Network; readonly verifier: Verifier },
+  query: PathQuery & { readonly height: number },
+  trust: { readonly network: Network; readonly verifier: Verifier },
 ): Result<Entry | undefined> {
-  const certified = certifiedBy(by, proof.note);
+  const certified = certifiedBy(trust, proof.note);
   if (!certified.ok) return certified;
   const state = provenState(proof, certified.value.checkpoint);
   if (!state.ok) return state;
-  if (state.value.body.height !== about.height)
-    return fail("WRONG_PROOF", `the proof is not of the state at height ${about.height}`);
-  return entryIn(proof.nodes, state.value.body.trees, about);
+  if (state.value.body.height !== query.height)
+    return fail("WRONG_PROOF", `the proof is not of the state at height ${query.height}`);
+  return entryIn(proof.nodes, state.value.body.trees, query);
 }
 
 /** Looks up a path below the root `trees` in the given directory nodes. Faults: INCOMPLETE_PROOF, MALFORMED_SHAPE. */
 export function entryIn(
   nodes: readonly Uint8Array[],
   trees: Digest | undefined,
-  { path, isReadable = () => true }: Way,
+  { path, isReadable = () => true }: PathQuery,
 ): Result<Entry | undefined> {
-  const known = new Map(nodes.map((node) => [nodeDigest(node), node]));
+  const byDigest = new Map(nodes.map((node) => [nodeDigest(node), node]));
   const store = directoriesIn((root) => {
-    const node = known.get(root);
+    const node = byDigest.get(root);
     return node !== undefined && isReadable(node) ? node : undefined;
   });
   try {
@@ -152,6 +152,6 @@ export function nodesOnTheWay(
     return node;
   };
   lookup(directoriesIn(recorded), trees, path);
-  assert(nodes.size > 0 || trees === undefined || path.length === 0, "the way starts at the root");
+  assert(nodes.size > 0 || trees === undefined || path.length === 0, "the path starts at the root");
   return [...nodes.values()];
 }

@@ -4,50 +4,54 @@ import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypt
 import { encodeReply, type RegisterReply } from "./messages.ts";
 import { isSignedBy, signTogether } from "./together.ts";
 
-/** What an answer is bound to: the epoch of the question and its nonce. */
-interface Question {
+/** What a response is bound to: the network, the epoch and the nonce of its request. */
+interface RequestBinding {
   readonly group: Digest;
   readonly epoch: number;
   readonly nonce: Digest;
 }
 
-function messageOf({ group, epoch, nonce }: Question, body: Uint8Array): Uint8Array {
-  const asked = encode([fromHex(group), epoch, fromHex(nonce), body]);
-  return signingBytes("register-answer", taggedDigest("register-answer", asked));
+function responseBytes({ group, epoch, nonce }: RequestBinding, body: Uint8Array): Uint8Array {
+  const encoded = encode([fromHex(group), epoch, fromHex(nonce), body]);
+  return signingBytes("register-answer", taggedDigest("register-answer", encoded));
 }
 
-/** A reply before it is signed: an answer, or without a body a statement about a proposal. */
+/** A reply before it is signed: a response with a body, or a statement about a proposal without one. */
 export interface Unsigned {
   readonly message: Uint8Array;
   readonly body: Uint8Array | undefined;
 }
 
-/** Binds an answer to one question, so that nobody can replay it for another one. */
-export function answerTo(question: Question, body: Uint8Array): Unsigned {
-  assert(body.length <= limits.registerAnswerBytesMax, "clients accept an answer of this length");
-  return { message: messageOf(question, body), body };
+/** Binds a response to one request, so that it cannot be replayed for another. */
+export function answerTo(binding: RequestBinding, body: Uint8Array): Unsigned {
+  assert(body.length <= limits.registerAnswerBytesMax, "clients accept a response of this length");
+  return { message: responseBytes(binding, body), body };
 }
 
-/** Signs several replies of one server together and encodes them, in the same order. */
+/** Signs several replies of one server with one batch signature, and encodes them in the same order. */
 export function signReplies(
-  said: readonly Unsigned[],
+  replies: readonly Unsigned[],
   { author, signer }: { readonly author: number; readonly signer: Signer },
 ): Uint8Array[] {
   const signatures = signTogether(
-    said.map(({ message }) => message),
+    replies.map(({ message }) => message),
     signer,
   );
-  return said.map(({ body }, i) =>
+  return replies.map(({ body }, i) =>
     encodeReply({ author, signature: defined(signatures[i], "a signature for every reply"), body }),
   );
 }
 
-/** Whether the holder of the key gave this answer to this question. */
+/** Whether the holder of the key signed this response to this request. */
 export function isAnswerTo(
-  question: Question,
+  binding: RequestBinding,
   { body, signature }: Pick<RegisterReply, "body" | "signature">,
-  by: { readonly key: PublicKey; readonly verifier: Verifier },
+  signedBy: { readonly key: PublicKey; readonly verifier: Verifier },
 ): boolean {
   if (body === undefined) return false;
-  return isSignedBy(by.key, { message: messageOf(question, body), signature }, by.verifier);
+  return isSignedBy(
+    signedBy.key,
+    { message: responseBytes(binding, body), signature },
+    signedBy.verifier,
+  );
 }

@@ -7,7 +7,7 @@ import { isSignedBy, plainBytes, signatureBytesMax } from "./together.ts";
 
 /**
  * What a server declares about a proposal, in a form that anybody can verify. `register-consent`, before the write: it
- * consents to no other value for that time. `register-stored`: the record is durable on its disk.
+ * consents to no other value for that timestamp. `register-stored`: the record is durable on its disk.
  */
 export type Statement = "register-consent" | "register-stored";
 
@@ -54,7 +54,7 @@ export function isStated(
 }
 
 /** The verifying server itself. Signing again is faster than verifying its own signature. */
-interface Own {
+interface LocalSigner {
   readonly author: number;
   readonly signer: Signer;
 }
@@ -66,23 +66,23 @@ export function isCertified(
     network,
     verifier,
     own,
-  }: { readonly network: Network; readonly verifier: Verifier; readonly own?: Own },
+  }: { readonly network: Network; readonly verifier: Verifier; readonly own?: LocalSigner },
   { id, certificate }: { readonly id: Digest; readonly certificate: Certificate },
 ): boolean {
   const { epoch, votes } = certificate;
   const committee = epochOf(network, epoch);
-  const isRising = votes.every(([author], i) => author > (votes[i - 1]?.[0] ?? -1));
-  if (committee === undefined || votes.length !== committee.quorum || !isRising) return false;
+  const isAscending = votes.every(([author], i) => author > (votes[i - 1]?.[0] ?? -1));
+  if (committee === undefined || votes.length !== committee.quorum || !isAscending) return false;
   const message = statementBytes(statement, { epoch, id });
   for (const [author, signature] of votes) {
     const key = committee.writers[author]?.cosignKey;
     const isOwn =
       author === own?.author && committee === network && signature.length === plainBytes;
-    const is = isOwn
+    const isValid = isOwn
       ? equalBytes(signature, own.signer.sign(message))
       : key !== undefined && isSignedBy(key, { message, signature }, verifier);
-    // One bad signature ends the check: whoever presents a forged certificate must not cause more work.
-    if (!is) return false;
+    // Stop at the first bad signature, so that a forged certificate causes no more work.
+    if (!isValid) return false;
   }
   const { n, f } = committee.faults;
   assert(2 * votes.length > n + f, "two certificates share an honest server");

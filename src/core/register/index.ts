@@ -1,3 +1,12 @@
+/**
+ * The register protocol: linearizable named values on Byzantine quorums, without consensus (`docs/protocol/registers.md`).
+ *
+ * A client signs a `Proposal`. With a `Certificate` of a quorum's consent, it becomes a self-verifying `RegisterRecord`.
+ * Start with `RegisterServer` in `server.ts`, which handles requests over a `RegisterStore`. `reading.ts` combines a
+ * quorum's responses, `transfer.ts` moves registers to the next committee, and `batch-signature.ts` signs many replies
+ * at once. `messages.ts` has the wire format.
+ */
+
 export { isAnswerTo, type Unsigned } from "./answer.ts";
 export {
   type Certificate,

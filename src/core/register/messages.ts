@@ -26,50 +26,50 @@ import { signatureBytesMax } from "./together.ts";
 
 assert(
   2 * limits.registerPageBytes <= limits.registerAnswerBytesMax,
-  "an answer takes a full page and the item that filled it",
+  "a response fits a full page and the item that filled it",
 );
 
-interface Tagged {
+interface RequestHeader {
   /** The epoch that the client believes to be current. */
   readonly epoch: number;
-  /** Random. Binds the answer to this question, so that it cannot be replayed. */
+  /** Random. Binds the response to this request, so that it cannot be replayed. */
   readonly nonce: Digest;
 }
 
-/** A request to a server of registers. */
-export type RegisterRequest = Tagged &
+/** A request to a register server. */
+export type RegisterRequest = RequestHeader &
   (
     | { readonly kind: "read"; readonly name: string }
     | {
         readonly kind: "prepare";
         readonly proposal: Proposal;
-        /** The client did not read the register first. Consent then means that nothing held here is as late. */
+        /** The client did not read the register first. The server then consents only if all its records are older. */
         readonly isGuess: boolean;
         /** The latest record that the client knows, for servers that missed it. */
         readonly base: RegisterRecord | undefined;
-        /** Two values that this client signed for one time, one of them open here and unable to get a quorum. */
+        /** Two values that this client signed for one timestamp. One is open on this server and cannot get a quorum. */
         readonly rivals: readonly Proposal[];
       }
     | { readonly kind: "write"; readonly record: RegisterRecord }
     /** Lists registers whose names begin with `prefix`, from the first name after `after`. */
     | { readonly kind: "browse"; readonly prefix: string; readonly after: string }
     | { readonly kind: "past"; readonly name: string }
-    /** Lists what a writer of epoch `of` stores, from the first key after `after`. New writers send this. */
+    /** Lists what a writer of `sourceEpoch` stores, from the first key after `after`. New writers send this. */
     | { readonly kind: "inventory"; readonly of: number; readonly after: string }
     | { readonly kind: "fetch"; readonly of: number; readonly keys: readonly string[] }
   );
 
 const kinds = ["read", "prepare", "write", "browse", "past", "inventory", "fetch"] as const;
 
-function contentOf(request: RegisterRequest): Value {
+function contentValue(request: RegisterRequest): Value {
   switch (request.kind) {
     case "read":
     case "past":
       return [request.name];
     case "prepare": {
       const { proposal, isGuess, base, rivals } = request;
-      const known = base === undefined ? null : recordValue(base);
-      return [proposalValue(proposal), isGuess, known, rivals.map(proposalValue)];
+      const baseValue = base === undefined ? null : recordValue(base);
+      return [proposalValue(proposal), isGuess, baseValue, rivals.map(proposalValue)];
     }
     case "write":
       return [recordValue(request.record)];
@@ -89,7 +89,7 @@ export function encodeRequest(request: RegisterRequest): Uint8Array {
     request.kind !== "fetch" || request.keys.length <= limits.registersFetchedMax,
     "servers accept a fetch of this many keys",
   );
-  return encode([kinds.indexOf(kind), epoch, fromHex(nonce), contentOf(request)]);
+  return encode([kinds.indexOf(kind), epoch, fromHex(nonce), contentValue(request)]);
 }
 
 const nameShape = text(limits.registerNameBytesMax);
@@ -100,9 +100,13 @@ const keyShape: Shape<string> = (value, what) => {
   return key;
 };
 
-type Content = Record<(typeof kinds)[number], (content: Value | undefined, what: string) => object>;
+type ContentShapes = {
+  readonly [K in (typeof kinds)[number]]: Shape<
+    Omit<Extract<RegisterRequest, { kind: K }>, "kind" | keyof RequestHeader>
+  >;
+};
 
-const contents: Content = {
+const contentShapes: ContentShapes = {
   read: (content, what) => ({ name: nameShape(fields(1)(content, what)[0], what) }),
   past: (content, what) => ({ name: nameShape(fields(1)(content, what)[0], what) }),
   prepare: (content, what) => {
@@ -120,13 +124,16 @@ const contents: Content = {
     return { prefix: nameShape(prefix, what), after: nameShape(after, what) };
   },
   inventory: (content, what) => {
-    const [of, after] = fields(2)(content, what);
-    return { of: natural(limits.epochsMax)(of, `${what}.of`), after: keyShape(after, what) };
+    const [sourceEpoch, after] = fields(2)(content, what);
+    return {
+      of: natural(limits.epochsMax)(sourceEpoch, `${what}.sourceEpoch`),
+      after: keyShape(after, what),
+    };
   },
   fetch: (content, what) => {
-    const [of, keys] = fields(2)(content, what);
+    const [sourceEpoch, keys] = fields(2)(content, what);
     return {
-      of: natural(limits.epochsMax)(of, `${what}.of`),
+      of: natural(limits.epochsMax)(sourceEpoch, `${what}.sourceEpoch`),
       keys: list(keyShape, limits.registersFetchedMax)(keys, what),
     };
   },
@@ -137,20 +144,20 @@ export function decodeRequest(wire: Uint8Array): Result<RegisterRequest> {
   return read(
     wire,
     (value, what) => {
-      const [place, epoch, nonce, content] = fields(4)(value, what);
-      const kind = kinds[natural(kinds.length - 1)(place, `${what}.kind`)] ?? "read";
+      const [kindIndex, epoch, nonce, content] = fields(4)(value, what);
+      const kind = kinds[natural(kinds.length - 1)(kindIndex, `${what}.kind`)] ?? "read";
       return {
         kind,
         epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
         nonce: digest(nonce, `${what}.nonce`),
-        ...contents[kind](content, what),
+        ...contentShapes[kind](content, what),
       } as RegisterRequest;
     },
     "request",
   );
 }
 
-/** A server's reply: a statement about a proposal, which is nothing but a signature, or an answer to one question. */
+/** A server's reply: a statement about a proposal, which is only a signature, or a response to one request. */
 export interface RegisterReply {
   readonly author: number;
   readonly signature: Uint8Array;
@@ -173,14 +180,14 @@ const replyShape: Shape<RegisterReply> = (value, what) => {
   };
 };
 
-/** What a server holds of one register. As the answer to a refused proposal, it shows what stands in the way. */
+/** What a server holds of one register. In the response to a refused proposal, it shows what blocks the proposal. */
 export interface Held {
   readonly record: RegisterRecord | undefined;
   /** The same client's earlier proposal, not yet written. */
   readonly open: Proposal | undefined;
 }
 
-/** Encodes {@link Held}, with record and proposal as they are stored. */
+/** Encodes {@link RegisterState}, with record and proposal as they are stored. */
 export function encodeHeldRegister(
   record: Uint8Array | undefined,
   open: Uint8Array | undefined,
@@ -189,7 +196,7 @@ export function encodeHeldRegister(
 }
 
 /** Reads a value that a message embeds as canonical bytes. */
-function within<T>(shape: Shape<T>): Shape<T> {
+function embedded<T>(shape: Shape<T>): Shape<T> {
   return (value, what) => {
     const decoded = decode(bytes(limits.registerAnswerBytesMax)(value, what));
     require(decoded.ok, `${what} is canonical`);
@@ -198,14 +205,14 @@ function within<T>(shape: Shape<T>): Shape<T> {
 }
 
 /** Reads a record in its stored form. */
-export const keptRecordShape: Shape<RegisterRecord> = within(recordShape);
+export const keptRecordShape: Shape<RegisterRecord> = embedded(recordShape);
 
-/** Reads {@link Held}; verifies nothing. */
+/** Reads {@link RegisterState}; verifies nothing. */
 export const heldShape: Shape<Held> = (value, what) => {
   const [record, open] = fields(2)(value, what);
   return {
     record: optional(keptRecordShape)(record, `${what}.record`) ?? undefined,
-    open: optional(within(proposalShape))(open, `${what}.open`) ?? undefined,
+    open: optional(embedded(proposalShape))(open, `${what}.open`) ?? undefined,
   };
 };
 
@@ -226,12 +233,12 @@ export function encodePage<T>({ items, until }: Page<T>, write: (item: T) => Val
 export function pageShape<T>(item: Shape<T>): Shape<Page<T>> {
   return (value, what) => {
     const [items, until] = fields(2)(value, what);
-    const found = list(item, limits.registersListedMax)(items, `${what}.items`);
-    return { items: found, until: optional(keyShape)(until, `${what}.until`) ?? undefined };
+    const decoded = list(item, limits.registersListedMax)(items, `${what}.items`);
+    return { items: decoded, until: optional(keyShape)(until, `${what}.until`) ?? undefined };
   };
 }
 
-/** Entry of an inventory: a store key, the time of the value there, and the digest of its bytes. */
+/** Entry of an inventory: a store key, the timestamp of its value, and the digest of its bytes. */
 export interface InventoryEntry {
   readonly key: string;
   readonly at: Timestamp;
@@ -243,7 +250,7 @@ export function stockValue({ key, at, sum }: InventoryEntry): Value {
   return [key, at.n, fromHex(at.client), fromHex(sum)];
 }
 
-/** Reads {@link stockValue}. */
+/** Reads {@link inventoryEntryValue}. */
 export const stockShape: Shape<InventoryEntry> = (value, what) => {
   const [key, n, client, sum] = fields(4)(value, what);
   return {

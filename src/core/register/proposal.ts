@@ -37,7 +37,7 @@ export function isLater(a: Timestamp, b: Timestamp): boolean {
   return a.n > b.n || (a.n === b.n && a.client > b.client);
 }
 
-interface Wish {
+interface ProposalContent {
   readonly group: Digest;
   readonly name: string;
   readonly at: Timestamp;
@@ -45,8 +45,8 @@ interface Wish {
   readonly value: Uint8Array | undefined;
 }
 
-/** A write that a client proposes. The client signs all of it, and only one value for each time. */
-export interface Proposal extends Wish {
+/** A write that a client proposes. The client signs all of it, and only one value for each timestamp. */
+export interface Proposal extends ProposalContent {
   /** Digest of `body`, by which certificates name the proposal. */
   readonly id: Digest;
   /** The signed part. */
@@ -55,15 +55,15 @@ export interface Proposal extends Wish {
 }
 
 /** Signs a proposal. */
-export function signProposal(wish: Wish, signer: Signer): Proposal {
-  const { group, name, at, value } = wish;
-  assert(isLater(at, beginning), "a write is later than the beginning");
+export function signProposal(content: ProposalContent, signer: Signer): Proposal {
+  const { group, name, at, value } = content;
+  assert(isLater(at, beginning), "a write is later than the zero timestamp");
   const body = encode([fromHex(group), name, at.n, fromHex(at.client), value ?? null]);
   const id = taggedDigest("register", body);
   return { group, name, at, value, id, body, signature: signer.sign(signingBytes("register", id)) };
 }
 
-/** Largest `n`. Writes never reach it, since each is only one later than another. */
+/** Largest `n`. Writes never reach it, since each one only increments an earlier `n`. */
 export const timeMax: number = 2 ** 48 - 1;
 
 /** Reads `n` and the client's key. */
@@ -72,16 +72,16 @@ export const timestampShape: Shape<Timestamp> = (value, what) => {
   return { n: natural(timeMax)(n, `${what}.n`), client: publicKey(client, `${what}.client`) };
 };
 
-const wishShape: Shape<Wish> = (value, what) => {
-  const [group, name, n, client, content] = fields(5)(value, what);
-  const found = optional(bytes(limits.registerValueBytesMax))(content, `${what}.value`);
-  const named = text(limits.registerNameBytesMax)(name, `${what}.name`);
-  require(isRegisterName(named), `${what}.name is one that a register may have`);
+const contentShape: Shape<ProposalContent> = (value, what) => {
+  const [group, name, n, client, rawValue] = fields(5)(value, what);
+  const decodedValue = optional(bytes(limits.registerValueBytesMax))(rawValue, `${what}.value`);
+  const decodedName = text(limits.registerNameBytesMax)(name, `${what}.name`);
+  require(isRegisterName(decodedName), `${what}.name is a valid register name`);
   return {
     group: digest(group, `${what}.group`),
-    name: named,
+    name: decodedName,
     at: timestampShape([n ?? null, client ?? null], `${what}.at`),
-    value: found ?? undefined,
+    value: decodedValue ?? undefined,
   };
 };
 
@@ -102,7 +102,7 @@ export const proposalShape: Shape<Proposal> = (value, what) => {
   const body = bytes(bodyBytesMax)(signed, `${what}.body`);
   const decoded = decode(body);
   require(decoded.ok, `${what}.body is canonical`);
-  return Object.assign(wishShape(decoded.value, what), {
+  return Object.assign(contentShape(decoded.value, what), {
     body,
     id: taggedDigest("register", body),
     signature: exactBytes(64)(signature, `${what}.signature`),

@@ -21,34 +21,34 @@ export interface Newest {
 }
 
 /**
- * Finds the newest valid record. A copy that more than f members show needs no check: one of them is honest and has
+ * Finds the newest valid record. A copy that more than f members return needs no check: one of them is honest and has
  * verified it.
  */
 export function newestOf(
-  held: ReadonlyMap<number, RegisterRecord | undefined>,
+  records: ReadonlyMap<number, RegisterRecord | undefined>,
   trust: Trust,
 ): Newest {
-  const copies = [...held.values()].flatMap((record) => record ?? []);
+  const copies = [...records.values()].flatMap((record) => record ?? []);
   copies.sort((a, b) => (isLater(a.at, b.at) ? -1 : 1));
-  const isTrue = (copy: RegisterRecord): boolean =>
-    copies.filter((one) => isSameCopy(one, copy)).length > trust.network.faults.f ||
+  const isValid = (copy: RegisterRecord): boolean =>
+    copies.filter((other) => isSameCopy(other, copy)).length > trust.network.faults.f ||
     isValidRecord(trust, copy);
-  const record = copies.find(isTrue);
-  // A member that shows an invalid record counts as one that holds nothing.
+  const record = copies.find(isValid);
+  // A member that returns an invalid record counts as one that holds nothing.
   const isHolder = (member: number): boolean =>
-    record === undefined || held.get(member)?.id === record.id;
+    record === undefined || records.get(member)?.id === record.id;
   assert(
-    record === undefined || [...held.keys()].some(isHolder),
+    record === undefined || [...records.keys()].some(isHolder),
     "a member holds the newest record",
   );
-  return { record, holders: new Set([...held.keys()].filter(isHolder)) };
+  return { record, holders: new Set([...records.keys()].filter(isHolder)) };
 }
 
-/** A quorum's answers to a client's question, collected by a host that the client need not trust. */
+/** A quorum's responses to a client's read request, collected by a host that the client need not trust. */
 export interface Reading {
   /** Replies, as the members sent them. */
   readonly replies: readonly Uint8Array[];
-  /** Statements of the members that stored the newest record afterwards. */
+  /** Statements of the members to which the newest record was written back. */
   readonly stored: Certificate;
 }
 
@@ -67,33 +67,36 @@ export function encodeReading({ replies, stored }: Reading): Uint8Array {
 }
 
 /**
- * Verifies a reading that any host collected for this question, and returns what the register held. Faults:
- * MALFORMED_*, OTHER_EPOCH, NO_QUORUM if too few members answered or too few have the newest record.
+ * Verifies a reading that an untrusted host collected for this request, and returns the register's record. Faults:
+ * MALFORMED_*, OTHER_EPOCH, NO_QUORUM if too few members responded or too few have the newest record.
  */
 export function readingOf(
   trust: Trust,
-  question: { readonly name: string; readonly nonce: Digest },
+  request: { readonly name: string; readonly nonce: Digest },
   wire: Uint8Array,
 ): Result<RegisterRecord | undefined> {
-  const said = read(wire, readingShape, "reading");
-  if (!said.ok) return said;
-  const { replies, stored } = said.value;
+  const decoded = read(wire, readingShape, "reading");
+  if (!decoded.ok) return decoded;
+  const { replies, stored } = decoded.value;
   const { network } = trust;
   if (stored.epoch !== network.epoch)
     return fail("OTHER_EPOCH", `the reading is from epoch ${stored.epoch}`);
-  const held = new Map<number, RegisterRecord | undefined>();
+  const records = new Map<number, RegisterRecord | undefined>();
   for (const reply of replies) {
-    const one = heldIn(trust, question, reply);
-    if (one !== undefined) held.set(one.author, one.record);
+    const verified = heldIn(trust, request, reply);
+    if (verified !== undefined) records.set(verified.author, verified.record);
   }
-  const { record, holders } = newestOf(held, trust);
-  const later = record === undefined ? [] : storedBy(trust, record.id, stored);
-  const { size: have } = new Set([...holders, ...later]);
-  assert(held.size <= network.writers.length, "every writer answers once");
-  assert(have <= network.writers.length, "only writers count as holders");
-  return held.size >= network.quorum && have >= network.quorum
+  const { record, holders } = newestOf(records, trust);
+  const writtenBack = record === undefined ? [] : storedBy(trust, record.id, stored);
+  const { size: holderCount } = new Set([...holders, ...writtenBack]);
+  assert(records.size <= network.writers.length, "every writer responds once");
+  assert(holderCount <= network.writers.length, "only writers count as holders");
+  return records.size >= network.quorum && holderCount >= network.quorum
     ? ok(record)
-    : fail("NO_QUORUM", `${held.size} writers answered, ${have} have the latest value`);
+    : fail(
+        "NO_QUORUM",
+        `${records.size} writers responded, and ${holderCount} have the latest value`,
+      );
 }
 
 function storedBy(trust: Trust, id: Digest, { votes }: Certificate): readonly number[] {
@@ -102,7 +105,7 @@ function storedBy(trust: Trust, id: Digest, { votes }: Certificate): readonly nu
   );
 }
 
-/** What one member holds of a register; `undefined` if this is not its answer to the question. */
+/** Returns the record in one member's reply; `undefined` if the reply is not its signed response to this request. */
 export function heldIn(
   { network, verifier }: Trust,
   { name, nonce }: { readonly name: string; readonly nonce: Digest },
@@ -115,8 +118,8 @@ export function heldIn(
   const { group, epoch } = network;
   if (key === undefined || !isAnswerTo({ group, epoch, nonce }, reply.value, { key, verifier }))
     return undefined;
-  const held = read(body, heldShape, "answer");
-  if (!held.ok) return undefined;
-  const { record } = held.value;
+  const state = read(body, heldShape, "answer");
+  if (!state.ok) return undefined;
+  const { record } = state.value;
   return { author, record: record?.name === name && record.group === group ? record : undefined };
 }

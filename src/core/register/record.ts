@@ -19,9 +19,9 @@ import { signatureBytesMax } from "./together.ts";
 
 /** Longest encoded record. Each vote takes up to 6 bytes beside its signature, and the rest less than 128. */
 const recordBytesMax = bodyBytesMax + limits.committeeWritersMax * (signatureBytesMax + 6) + 128;
-assert(recordBytesMax <= limits.registerPageBytes, "a page has room for any record");
+assert(recordBytesMax <= limits.registerPageBytes, "any record fits a page");
 
-/** What a register holds: a proposal to which a quorum consented. Anybody can verify it, whoever presents it. */
+/** What a register holds: a proposal to which a quorum consented. Anybody can verify it, from any source. */
 export interface RegisterRecord extends Proposal {
   readonly consents: Certificate;
 }
@@ -40,15 +40,15 @@ export const recordShape: Shape<RegisterRecord> = (value, what) => {
 
 /** Whether two copies of a record agree in every signature, so that one is valid if the other is. */
 export function isSameCopy(a: RegisterRecord, b: RegisterRecord): boolean {
-  const [mine, theirs] = [a.consents, b.consents];
+  const [first, second] = [a.consents, b.consents];
   return (
     a.id === b.id &&
     equalBytes(a.signature, b.signature) &&
-    mine.epoch === theirs.epoch &&
-    mine.votes.length === theirs.votes.length &&
-    mine.votes.every(([author, signature], i) => {
-      const [other, its = signature] = theirs.votes[i] ?? [];
-      return author === other && equalBytes(signature, its);
+    first.epoch === second.epoch &&
+    first.votes.length === second.votes.length &&
+    first.votes.every(([author, signature], i) => {
+      const [otherAuthor, otherSignature = signature] = second.votes[i] ?? [];
+      return author === otherAuthor && equalBytes(signature, otherSignature);
     })
   );
 }
@@ -56,7 +56,7 @@ export function isSameCopy(a: RegisterRecord, b: RegisterRecord): boolean {
 /** Encodes a record as it is stored. */
 export function encodeRecord(record: RegisterRecord): Uint8Array {
   const wire = encode(recordValue(record));
-  assert(wire.length <= recordBytesMax, "an answer has room for the record");
+  assert(wire.length <= recordBytesMax, "the record fits a response");
   return wire;
 }
 

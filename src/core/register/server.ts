@@ -34,23 +34,24 @@ import {
 
 /** Outcome of a request. */
 export interface Handled {
-  /** Must be durable before `said` is signed. */
+  /** Must be durable before `reply` is signed. */
   readonly writes: RegisterWrites;
   readonly said: Unsigned;
 }
 
-/** Bound: constant: empty. */
-const nothing: RegisterWrites = new Map();
+/** Bound: always empty. */
+const noWrites: RegisterWrites = new Map();
 /**
- * Times in a row that a client may pass over, because it signed two values for each. One place after another can get
- * stuck if several use one key.
+ * Consecutive timestamps that a client may skip because it signed two values for each. If several processes share one
+ * key, one timestamp after another can get stuck.
  */
-const passedMax = 8;
-type Of<K extends RegisterRequest["kind"]> = Extract<RegisterRequest, { kind: K }>;
+const skippedMax = 8;
+type RequestOfKind<K extends RegisterRequest["kind"]> = Extract<RegisterRequest, { kind: K }>;
 
 /**
- * Serves registers in one epoch (`docs/protocol/registers.md`). It runs no agreement but answers every request from its
- * own store. It keeps one open proposal per client and name, and never consents to two values for one time.
+ * Serves registers in one epoch (`docs/protocol/registers.md`). It runs no consensus, and responds to every request
+ * from its own store. It keeps one open proposal per client and name, and never consents to two values for one
+ * timestamp.
  */
 export class RegisterServer {
   readonly #network: Network;
@@ -85,7 +86,7 @@ export class RegisterServer {
   }
 
   /**
-   * Answers one request. Faults: OTHER_EPOCH if the client's epoch is over, BEHIND if this server has not reached it,
+   * Handles one request. Faults: OTHER_EPOCH if the client's epoch is over, BEHIND if this server has not reached it,
    * NOT_PERMITTED, BAD_SIGNATURE, OVER_QUOTA, NOT_CERTIFIED, NOT_FOUND for requests of a state transfer.
    */
   handle(request: RegisterRequest): Result<Handled> {
@@ -94,28 +95,28 @@ export class RegisterServer {
     if (request.epoch > epoch) return fail("BEHIND", `this writer is still in epoch ${epoch}`);
     switch (request.kind) {
       case "read":
-        return ok(this.#answer(request, this.#held(request.name)));
+        return ok(this.#respond(request, this.#encodeState(request.name)));
       case "prepare":
         return this.#prepare(request);
       case "write":
         return this.#write(request);
       case "browse":
-        return ok(this.#answer(request, this.#browse(request)));
+        return ok(this.#respond(request, this.#browse(request)));
       case "past":
-        return ok(this.#answer(request, this.#past(request.name)));
+        return ok(this.#respond(request, this.#past(request.name)));
       default:
         return fail("NOT_FOUND", "only writers of an earlier epoch answer this request");
     }
   }
 
   /** Signs replies. Everything that they state must be durable by now. */
-  sign(said: readonly Unsigned[]): Uint8Array[] {
-    return signReplies(said, { author: this.#author, signer: this.#signer });
+  sign(replies: readonly Unsigned[]): Uint8Array[] {
+    return signReplies(replies, { author: this.#author, signer: this.#signer });
   }
 
-  #answer({ epoch, nonce }: RegisterRequest, body: Uint8Array, writes = nothing): Handled {
+  #respond({ epoch, nonce }: RegisterRequest, body: Uint8Array, writes = noWrites): Handled {
     const { group } = this.#network;
-    assert(epoch === this.#network.epoch, "a server answers in its own epoch");
+    assert(epoch === this.#network.epoch, "a server responds in its own epoch");
     return { writes, said: answerTo({ group, epoch, nonce }, body) };
   }
 
@@ -124,115 +125,120 @@ export class RegisterServer {
     return { writes, said: { message: statementBytes(statement, { epoch, id }), body: undefined } };
   }
 
-  #held(name: string): Uint8Array {
+  #encodeState(name: string): Uint8Array {
     return encodeHeldRegister(new Shelf(this.#view).newest(name), undefined);
   }
 
   // ── writing ──
 
-  #prepare(request: Of<"prepare">): Result<Handled> {
+  #prepare(request: RequestOfKind<"prepare">): Result<Handled> {
     const { proposal, base } = request;
     const { name, at } = proposal;
     if (!this.#mayWrite(at.client, name))
       return fail("NOT_PERMITTED", `this key may not write ${name}; see: smalti publisher grant`);
     if (!isSignedFor(this.#network.group, proposal, this.#verifier))
       return fail("BAD_SIGNATURE", "the proposal is not signed by its client");
-    const shelf = new Shelf(this.#view);
-    const isRemoval = proposal.value === undefined && shelf.headOf(name) !== undefined;
-    if (shelf.bytesOf(at.client) > limits.registerBytesPerClientMax && !isRemoval)
+    const store = new Shelf(this.#view);
+    const isRemoval = proposal.value === undefined && store.headOf(name) !== undefined;
+    if (store.bytesOf(at.client) > limits.registerBytesPerClientMax && !isRemoval)
       return fail("OVER_QUOTA", "this key has used up its quota");
-    this.#learn(shelf, name, base);
-    const now = shelf.headOf(name)?.at ?? beginning;
-    const open = shelf.openOf(name, at.client);
-    if (!this.#mayConsentTo(request, { now, open })) {
-      const isOpen = open !== undefined && isLater(open.at, now);
-      const inTheWay = isOpen ? shelf.proposalOf(name, at.client) : undefined;
-      const held = encodeHeldRegister(shelf.newest(name), inTheWay);
-      return ok(this.#answer(request, held, shelf.writes));
+    this.#storeIfNewer(store, name, base);
+    const current = store.headOf(name)?.at ?? beginning;
+    const open = store.openOf(name, at.client);
+    if (!this.#mayConsentTo(request, { now: current, open })) {
+      const isOpen = open !== undefined && isLater(open.at, current);
+      const blocking = isOpen ? store.proposalOf(name, at.client) : undefined;
+      const state = encodeHeldRegister(store.newest(name), blocking);
+      return ok(this.#respond(request, state, store.writes));
     }
     const isKnown = open?.id === proposal.id;
-    assert(at.n <= now.n + 1 + passedMax, "no client moves the time of a name far ahead");
-    if (!isKnown) shelf.propose(proposal);
-    assert(shelf.openOf(name, at.client)?.id === proposal.id, "a server remembers its consent");
-    return ok(this.#declare("register-consent", proposal.id, shelf.writes));
+    assert(at.n <= current.n + 1 + skippedMax, "no client moves the timestamp of a name far ahead");
+    if (!isKnown) store.propose(proposal);
+    assert(store.openOf(name, at.client)?.id === proposal.id, "a server remembers its consent");
+    return ok(this.#declare("register-consent", proposal.id, store.writes));
   }
 
   /** Stores a newer record that the client delivers, if this server missed it. */
-  #learn(shelf: Shelf, name: string, base: RegisterRecord | undefined): void {
+  #storeIfNewer(store: Shelf, name: string, base: RegisterRecord | undefined): void {
     if (base === undefined || base.name !== name) return;
-    if (!isLater(base.at, shelf.headOf(name)?.at ?? beginning)) return;
-    if (isValidRecord(this.#trust, base)) shelf.keep(base);
+    if (!isLater(base.at, store.headOf(name)?.at ?? beginning)) return;
+    if (isValidRecord(this.#trust, base)) store.keep(base);
   }
 
   /**
-   * An open proposal blocks its client's next one until something as late is written. A client that loses its right can
-   * therefore have prepared one write, and no more. A client that signed two values for one time, from two places, may
-   * continue at the next time by showing both, up to {@link passedMax} times.
+   * An open proposal blocks its client's next one until a record at least as late is written. A client whose grant is
+   * revoked can therefore have prepared at most one write. A client that signed two values for one timestamp, from two
+   * processes, may skip to the next timestamp by presenting both, up to {@link skippedMax} times.
    */
   #mayConsentTo(
-    { proposal, isGuess, rivals }: Of<"prepare">,
-    { now, open }: { readonly now: Timestamp; readonly open: Head | undefined },
+    { proposal, isGuess, rivals }: RequestOfKind<"prepare">,
+    { now: current, open }: { readonly now: Timestamp; readonly open: Head | undefined },
   ): boolean {
     const { at } = proposal;
-    if (isGuess && !isLater(at, now)) return false;
-    // A lying server of the epoch before may have handed over a proposal to which nobody can have consented.
-    if (at.n > now.n + 1 + passedMax) return false;
+    if (isGuess && !isLater(at, current)) return false;
+    // A Byzantine server of the previous epoch may have transferred a proposal that no honest server consented to.
+    if (at.n > current.n + 1 + skippedMax) return false;
     if (open?.id === proposal.id) return true;
     if (open !== undefined && !isLater(at, open.at)) return false;
-    const isFree = open === undefined || !isLater(open.at, now);
-    if (isFree && at.n <= now.n + 1) return true;
-    return this.#stuckAt(proposal, rivals) === at.n - 1;
+    const isFree = open === undefined || !isLater(open.at, current);
+    if (isFree && at.n <= current.n + 1) return true;
+    return this.#equivocatedAt(proposal, rivals) === at.n - 1;
   }
 
-  /** The time for which the client signed two values of this name, if the rivals prove it. */
-  #stuckAt({ name, at }: Proposal, [a, b]: readonly Proposal[]): number | undefined {
-    const isTwice = a !== undefined && b !== undefined && a.id !== b.id && a.at.n === b.at.n;
-    const isOwn = (one: Proposal): boolean =>
-      one.name === name &&
-      one.at.client === at.client &&
-      isSignedFor(this.#network.group, one, this.#verifier);
-    return isTwice && isOwn(a) && isOwn(b) ? a.at.n : undefined;
+  /** The timestamp for which the client signed two values of this name, if the rival proposals prove that. */
+  #equivocatedAt({ name, at }: Proposal, [a, b]: readonly Proposal[]): number | undefined {
+    const isEquivocation = a !== undefined && b !== undefined && a.id !== b.id && a.at.n === b.at.n;
+    const isOwn = (rival: Proposal): boolean =>
+      rival.name === name &&
+      rival.at.client === at.client &&
+      isSignedFor(this.#network.group, rival, this.#verifier);
+    return isEquivocation && isOwn(a) && isOwn(b) ? a.at.n : undefined;
   }
 
-  /** Stores any valid record, whoever delivers it: readers finish what a writer began. */
-  #write({ record }: Of<"write">): Result<Handled> {
+  /** Stores any valid record, from any sender: a reading client completes a write that another client began. */
+  #write({ record }: RequestOfKind<"write">): Result<Handled> {
     const { name, at, id } = record;
-    const shelf = new Shelf(this.#view);
-    if (shelf.headOf(name)?.id === id) return ok(this.#declare("register-stored", id, nothing));
+    const store = new Shelf(this.#view);
+    if (store.headOf(name)?.id === id) return ok(this.#declare("register-stored", id, noWrites));
     // The server verified this proposal before its consent. The id does not cover the signature, so compare all bytes.
-    const open = shelf.proposalOf(name, at.client);
+    const open = store.proposalOf(name, at.client);
     const isKnown = open !== undefined && equalBytes(open, encode(proposalValue(record)));
-    const isTrue = isKnown
+    const isValid = isKnown
       ? isCertified("register-consent", this.#trust, { id, certificate: record.consents })
       : isValidRecord(this.#trust, record);
-    if (!isTrue) return fail("NOT_CERTIFIED", "no quorum consented to this record");
-    shelf.keep(record);
-    const held = shelf.headOf(name)?.at ?? beginning;
-    assert(!isLater(at, held), "a server holds what it states to store, or something later");
-    return ok(this.#declare("register-stored", id, shelf.writes));
+    if (!isValid) return fail("NOT_CERTIFIED", "no quorum consented to this record");
+    store.keep(record);
+    const storedAt = store.headOf(name)?.at ?? beginning;
+    assert(
+      !isLater(at, storedAt),
+      "a server holds the record that it acknowledges, or a later one",
+    );
+    return ok(this.#declare("register-stored", id, store.writes));
   }
 
   // ── listing ──
 
-  #browse({ prefix, after }: Of<"browse">): Uint8Array {
+  #browse({ prefix, after }: RequestOfKind<"browse">): Uint8Array {
     const start = after < prefix ? registerKeys.from(prefix) : registerKeys.after(after);
     const end = prefix === "" ? registerKeys.end : `${registerKeys.from(prefix)}~`;
-    const page = namesOf(this.#view.range({ start, end }));
-    const shelf = new Shelf(this.#view);
-    const records = page.items.flatMap((name) => shelf.newest(name) ?? []);
+    const page = listNames(this.#view.range({ start, end }));
+    const store = new Shelf(this.#view);
+    const records = page.items.flatMap((name) => store.newest(name) ?? []);
     return encodePage({ items: records, until: page.until }, (record) => record);
   }
 
   #past(name: string): Uint8Array {
-    const shelf = new Shelf(this.#view);
-    const newest = shelf.newest(name);
-    const items = [...(newest === undefined ? [] : [newest]), ...shelf.past(name)];
+    const store = new Shelf(this.#view);
+    const newest = store.newest(name);
+    const items = [...(newest === undefined ? [] : [newest]), ...store.past(name)];
     return encodePage({ items, until: undefined }, (record) => record);
   }
 }
 
-/** The names among store entries, up to the size of one answer. The scan stays short: a name has few older records. */
-function namesOf(entries: Iterable<readonly [string, Uint8Array]>): Page<string> {
+/**
+ * The names among store entries, up to the size of one response. The scan stays short: a name has few older records.
+ */
+function listNames(entries: Iterable<readonly [string, Uint8Array]>): Page<string> {
   const items: string[] = [];
   let bytes = 0;
   for (const [key, value] of entries) {

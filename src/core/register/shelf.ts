@@ -31,8 +31,8 @@ export interface RegisterView {
 export type RegisterWrites = ReadonlyMap<string, Uint8Array | undefined>;
 
 /**
- * Keys of the store. The current and the older records of a name stand together; proposals stand apart. `!` sorts
- * before every character that a name may contain.
+ * Keys of the store. The current and the older records of a name are adjacent; proposals have their own prefix. `!`
+ * sorts before every character that a name may contain.
  */
 export const registerKeys = {
   /** All records and proposals lie between these keys. */
@@ -67,19 +67,19 @@ function padded(n: number): string {
   return n.toString(16).padStart(14, "0");
 }
 
-/** Fixed-length start of every stored record and proposal. It identifies them, so the rest is rarely decoded. */
+/** Fixed-length header of every stored record and proposal. It identifies them, so the rest is rarely decoded. */
 export interface Head {
   readonly id: Digest;
   readonly at: Timestamp;
 }
 
 const [idBytes, timeBytes, keyBytes] = [32, 6, 32];
-/** The last byte is free. */
-const headBytes = idBytes + timeBytes + keyBytes + 1;
-assert(timeMax < 256 ** timeBytes, "every time fits a head");
+/** The last byte is reserved. */
+const headerBytes = idBytes + timeBytes + keyBytes + 1;
+assert(timeMax < 256 ** timeBytes, "every timestamp fits a header");
 assert(2 * limits.registerBytesPerClientMax < 256 ** 6, "every account fits six bytes");
 
-function withHead({ id, at }: Head, wire: Uint8Array): Uint8Array {
+function withHeader({ id, at }: Head, wire: Uint8Array): Uint8Array {
   assert(id.length === 2 * idBytes, "an id has 32 bytes");
   assert(at.client.length === 2 * keyBytes, "a key has 32 bytes");
   const time = [bigEndian(at.n, timeBytes), fromHex(at.client)];
@@ -91,29 +91,29 @@ export function idIn(stored: Uint8Array): Digest {
   return toHex(stored.subarray(0, idBytes)) as Digest;
 }
 
-/** Reads the head of a stored record or proposal. */
+/** Reads the header of a stored record or proposal. */
 export function headIn(stored: Uint8Array): Head {
-  assert(stored.length >= headBytes, "every record and proposal has a head");
+  assert(stored.length >= headerBytes, "every record and proposal has a header");
   const n = readBigEndian(stored, idBytes, idBytes + timeBytes);
-  const client = toHex(stored.subarray(idBytes + timeBytes, headBytes - 1)) as PublicKey;
+  const client = toHex(stored.subarray(idBytes + timeBytes, headerBytes - 1)) as PublicKey;
   return { id: idIn(stored), at: { n, client } };
 }
 
-/** The encoded record or proposal behind the head. */
+/** The encoded record or proposal after the header. */
 export function wireIn(stored: Uint8Array): Uint8Array {
-  return stored.subarray(headBytes);
+  return stored.subarray(headerBytes);
 }
 
-/** The registers of one server. Reads from a store and collects what must be written there. */
+/** One request's access to the registers of a server. Reads from a view and buffers the writes. */
 export class Shelf {
   readonly #view: RegisterView;
-  /** Bound: one request: at most eight entries. */
+  /** Bound: eight entries, the most that a request writes. */
   readonly #writes = new Map<string, Uint8Array | undefined>();
   /**
-   * What it read or wrote. A shelf lives for one request, which looks at the same few entries many times. Bound: one
-   * request: the entries that it looks at; a list has up to `registersListedMax`.
+   * Caches reads and writes, because a request accesses the same few entries many times. Bound: the entries that one
+   * request accesses, up to `registersListedMax` for a listing.
    */
-  readonly #known = new Map<string, Uint8Array | undefined>();
+  readonly #cache = new Map<string, Uint8Array | undefined>();
 
   constructor(view: RegisterView) {
     this.#view = view;
@@ -124,16 +124,16 @@ export class Shelf {
   }
 
   #get(key: string): Uint8Array | undefined {
-    if (!this.#known.has(key)) this.#known.set(key, this.#view.get(key));
-    return this.#known.get(key);
+    if (!this.#cache.has(key)) this.#cache.set(key, this.#view.get(key));
+    return this.#cache.get(key);
   }
 
   #set(key: string, value: Uint8Array | undefined): void {
-    this.#known.set(key, value);
+    this.#cache.set(key, value);
     this.#writes.set(key, value);
   }
 
-  /** Head of the current record; {@link newest} returns the record. */
+  /** Header of the current record; {@link newest} returns the record. */
   headOf(name: string): Head | undefined {
     const stored = this.#get(registerKeys.newest(name));
     return stored && headIn(stored);
@@ -151,7 +151,7 @@ export class Shelf {
       yield wireIn(stored);
   }
 
-  /** Head of the client's last proposal for a name. */
+  /** Header of the client's last proposal for a name. */
   openOf(name: string, client: PublicKey): Head | undefined {
     const stored = this.#get(registerKeys.open(name, client));
     return stored && headIn(stored);
@@ -163,35 +163,36 @@ export class Shelf {
     return stored && wireIn(stored);
   }
 
-  /** Stores a proposal in place of the client's previous one. */
+  /** Stores a proposal, which replaces the client's previous one. */
   propose(proposal: Proposal): void {
     const { name, at, id } = proposal;
-    const before = this.openOf(name, at.client);
-    const isNext = before === undefined || before.id === id || isLater(at, before.at);
+    const previous = this.openOf(name, at.client);
+    const isNext = previous === undefined || previous.id === id || isLater(at, previous.at);
     assert(isNext, "a proposal replaces only an earlier one");
     const wire = encode(proposalValue(proposal));
-    this.#put(registerKeys.open(name, at.client), at.client, withHead(proposal, wire));
+    this.#put(registerKeys.open(name, at.client), at.client, withHeader(proposal, wire));
   }
 
   /** Stores a valid record, as the current one or among the older ones. */
   keep(record: RegisterRecord): void {
     const { name, at, id } = record;
-    const stored = withHead({ id, at }, encodeRecord(record));
+    const stored = withHeader({ id, at }, encodeRecord(record));
     const old = this.#get(registerKeys.newest(name));
-    const before = old && headIn(old);
-    if (before?.id === id) return;
-    if (before !== undefined && !isLater(at, before.at)) return this.#keepOld(name, stored);
-    this.#put(registerKeys.newest(name), at.client, stored, before?.at.client);
-    if (old !== undefined) this.#keepOld(name, old);
+    const previous = old && headIn(old);
+    if (previous?.id === id) return;
+    if (previous !== undefined && !isLater(at, previous.at))
+      return this.#putPastRecord(name, stored);
+    this.#put(registerKeys.newest(name), at.client, stored, previous?.at.client);
+    if (old !== undefined) this.#putPastRecord(name, old);
   }
 
-  #keepOld(name: string, stored: Uint8Array): void {
+  #putPastRecord(name: string, stored: Uint8Array): void {
     const { at } = headIn(stored);
     const key = registerKeys.old(name, at);
-    const others = this.#view.keys(registerKeys.past(name));
-    if (others.includes(key)) return;
-    const [firstKey] = others;
-    if (firstKey !== undefined && others.length >= limits.registerPastMax) {
+    const pastKeys = this.#view.keys(registerKeys.past(name));
+    if (pastKeys.includes(key)) return;
+    const [firstKey] = pastKeys;
+    if (firstKey !== undefined && pastKeys.length >= limits.registerPastMax) {
       const { at: oldest } = headIn(defined(this.#get(firstKey), "a listed record"));
       if (!isLater(at, oldest)) return;
       this.#put(firstKey, oldest.client, undefined);
@@ -199,11 +200,16 @@ export class Shelf {
     this.#put(key, at.client, stored);
   }
 
-  /** Writes one entry and charges it to `client`. The replaced entry was charged to `before`. */
-  // biome-ignore lint/complexity/useMaxParams: what, where, and for whom
-  #put(key: string, client: PublicKey, stored: Uint8Array | undefined, before = client): void {
+  /** Writes one entry and charges it to `client`. The replaced entry was charged to `previousClient`. */
+  // biome-ignore lint/complexity/useMaxParams: a key, its value, and the two accounts
+  #put(
+    key: string,
+    client: PublicKey,
+    stored: Uint8Array | undefined,
+    previousClient = client,
+  ): void {
     const old = this.#get(key)?.length ?? 0;
-    this.#account(before, -old);
+    this.#account(previousClient, -old);
     this.#account(client, stored?.length ?? 0);
     this.#set(key, stored);
     assert(this.#writes.size <= 8, "a request writes at most eight entries");

@@ -22,16 +22,16 @@ import {
 } from "../crypto/index.ts";
 
 /**
- * Signs many statements at once: one signature over the root of a Merkle tree (RFC 6962) whose leaves they are. Each
- * statement carries its inclusion proof behind the signature, so it can be verified alone. A busy server signs little.
+ * Batch signatures: one signature over the root of a Merkle tree (RFC 6962) whose leaves are the messages. Each
+ * message's signature is followed by its inclusion proof, so it can be verified alone. A busy server thus signs rarely.
  */
 
-/** Length of an Ed25519 signature, which is all there is for a message signed alone. */
+/** Length of an Ed25519 signature. A message that is signed alone has nothing else. */
 export const plainBytes = 64;
-/** Most messages that are signed together: eight hashes lead to the root. */
-const togetherMax = 256;
-assert(togetherMax <= 2 ** 8, "eight hashes lead to the root");
-assert(limits.registersAtOnce <= togetherMax, "all replies to one batch are signed together");
+/** Most messages in one batch: an inclusion proof has at most eight hashes. */
+const batchMax = 256;
+assert(batchMax <= 2 ** 8, "eight hashes lead to the root");
+assert(limits.registersAtOnce <= batchMax, "all replies to one batch are signed together");
 /** Longest signature: with leaf index, tree size and inclusion proof. */
 export const signatureBytesMax: number = plainBytes + 4 + 8 * 32;
 
@@ -43,16 +43,16 @@ const rootMessage = (root: Uint8Array, size: number): Uint8Array =>
 
 /** Signs messages and returns the signatures in the same order. A single message gets a plain signature. */
 export function signTogether(messages: readonly Uint8Array[], signer: Signer): Uint8Array[] {
-  assert(messages.length <= togetherMax, "an inclusion proof has at most eight hashes");
+  assert(messages.length <= batchMax, "an inclusion proof has at most eight hashes");
   assert(messages.length > 0, "there is a message to sign");
   const [only] = messages;
   if (messages.length === 1 && only !== undefined) return [signer.sign(only)];
   const hashes = new Map<string, Uint8Array>();
   let frontier = emptyFrontier;
   for (const message of messages) {
-    const grown = append(frontier, message);
-    frontier = grown.frontier;
-    for (const { level, index, hash } of grown.stored) hashes.set(`${level} ${index}`, hash);
+    const appended = append(frontier, message);
+    frontier = appended.frontier;
+    for (const { level, index, hash } of appended.stored) hashes.set(`${level} ${index}`, hash);
   }
   const { size } = frontier;
   assert(size === messages.length, "every message is a leaf");
@@ -73,36 +73,36 @@ export function signTogether(messages: readonly Uint8Array[], signer: Signer): U
  * Per verifier, the roots whose signatures it found valid. Bound: weak: `knownMax` (4096) roots with valid signatures
  * per verifier; cleared when full.
  */
-const known = new WeakMap<Verifier, Set<string>>();
-const knownMax = 4096;
+const verifiedRoots = new WeakMap<Verifier, Set<string>>();
+const verifiedRootsMax = 4096;
 
-/** Whether the holder of the key signed the message, alone or together with others. */
+/** Whether the holder of the key signed the message, alone or in a batch. */
 export function isSignedBy(
   key: PublicKey,
   { message, signature }: { readonly message: Uint8Array; readonly signature: Uint8Array },
   verifier: Verifier,
 ): boolean {
   if (signature.length === plainBytes) return verifier.verify(key, message, signature);
-  const root = rootUnder(message, signature);
+  const root = provenRoot(message, signature);
   if (root === undefined) return false;
   const plain = signature.subarray(0, plainBytes);
   const size = readBigEndian(signature.subarray(plainBytes + 2, plainBytes + 4));
-  const name = `${key} ${size} ${toHex(root)} ${toHex(plain)}`;
-  const good = known.get(verifier) ?? new Set();
-  known.set(verifier, good);
-  if (good.has(name)) return true;
+  const cacheKey = `${key} ${size} ${toHex(root)} ${toHex(plain)}`;
+  const cache = verifiedRoots.get(verifier) ?? new Set();
+  verifiedRoots.set(verifier, cache);
+  if (cache.has(cacheKey)) return true;
   if (!verifier.verify(key, rootMessage(root, size), plain)) return false;
-  if (good.size >= knownMax) good.clear();
-  good.add(name);
+  if (cache.size >= verifiedRootsMax) cache.clear();
+  cache.add(cacheKey);
   return true;
 }
 
-/** The root that the inclusion proof behind a signature leads to; `undefined` if the proof is malformed. */
-function rootUnder(message: Uint8Array, signature: Uint8Array): Uint8Array | undefined {
+/** The root that the inclusion proof in a batch signature leads to; `undefined` if the proof is malformed. */
+function provenRoot(message: Uint8Array, signature: Uint8Array): Uint8Array | undefined {
   const rest = signature.subarray(plainBytes);
-  const isWhole =
+  const isWellFormed =
     rest.length >= 4 && rest.length % 32 === 4 && signature.length <= signatureBytesMax;
-  if (!isWhole) return undefined;
+  if (!isWellFormed) return undefined;
   const [index, size] = [readBigEndian(rest.subarray(0, 2)), readBigEndian(rest.subarray(2, 4))];
   const hashes = Array.from({ length: (rest.length - 4) / 32 }, (_, i) =>
     rest.subarray(4 + 32 * i, 36 + 32 * i),

@@ -29,26 +29,30 @@ import {
 } from "./shelf.ts";
 
 /**
- * State transfer of registers to the next committee. A new writer asks a quorum of the old committee, once these
- * members acknowledge nothing in their epoch any more. An honest one of them knows every acknowledged write
+ * State transfer of registers to the next committee. A new writer fetches from a quorum of the old committee, once
+ * these members acknowledge nothing more in their epoch. Every acknowledged write is known to an honest one among them
  * (`docs/protocol/registers.md`).
  */
 
-/** Answers a writer of a later epoch: an inventory of the stored keys, or the values under some of them. */
+/**
+ * Responds to a writer of a later epoch with an inventory of the stored keys, or with the values under some of them.
+ */
 export function answerTransfer(
   view: RegisterView,
   request: Extract<RegisterRequest, { kind: "inventory" | "fetch" }>,
-  by: { readonly group: Digest; readonly author: number; readonly signer: Signer },
+  server: { readonly group: Digest; readonly author: number; readonly signer: Signer },
 ): Uint8Array {
   const { epoch, nonce } = request;
   assert(request.of <= epoch, "registers move to later epochs");
   const body =
-    request.kind === "inventory" ? inventory(view, request.after) : fetched(view, request.keys);
-  const [reply] = signReplies([answerTo({ group: by.group, epoch, nonce }, body)], by);
+    request.kind === "inventory"
+      ? encodeInventory(view, request.after)
+      : encodeValues(view, request.keys);
+  const [reply] = signReplies([answerTo({ group: server.group, epoch, nonce }, body)], server);
   return defined(reply, "one reply");
 }
 
-function inventory(view: RegisterView, after: string): Uint8Array {
+function encodeInventory(view: RegisterView, after: string): Uint8Array {
   const items: InventoryEntry[] = [];
   let until: string | undefined;
   // Accounts and other entries come before the registers, and clients choose `after`.
@@ -69,19 +73,19 @@ export function sumOf(stored: Uint8Array): Digest {
   return sha256(stored);
 }
 
-/** The values under some keys, up to the size of one answer. The client requests the others again. */
-function fetched(view: RegisterView, keys: readonly string[]): Uint8Array {
+/** The values under some keys, up to the size of one response. The client requests the others again. */
+function encodeValues(view: RegisterView, keys: readonly string[]): Uint8Array {
   assert(keys.length <= limits.registersFetchedMax, "a decoded request names few enough keys");
-  const found: (readonly [string, Uint8Array])[] = [];
+  const entries: (readonly [string, Uint8Array])[] = [];
   let bytes = 0;
   for (const key of keys) {
     const stored = view.get(key);
     if (stored === undefined) continue;
-    found.push([key, stored]);
+    entries.push([key, stored]);
     bytes += stored.length;
     if (bytes >= limits.registerPageBytes) break;
   }
-  return encode(found.map((one) => [...one]));
+  return encode(entries.map((entry) => [...entry]));
 }
 
 const storedShape: Shape<readonly [string, Uint8Array]> = (value, what) => {
@@ -98,16 +102,16 @@ export const fetchedShape: Shape<readonly (readonly [string, Uint8Array])[]> = l
 
 /** The last key that every page covers; `undefined` if all of them reach the end. */
 export function commonEnd(pages: Iterable<Page<unknown>>): string | undefined {
-  const [least] = [...pages].flatMap(({ until }) => until ?? []).sort(compareText);
-  return least;
+  const [lowest] = [...pages].flatMap(({ until }) => until ?? []).sort(compareText);
+  return lowest;
 }
 
-/** Whether the store holds a value of this time, or a later one, under the key. */
+/** Whether the store holds a value with this timestamp, or a later one, under the key. */
 export function hasAsLate(
   view: RegisterView,
   { key, at }: Pick<InventoryEntry, "key" | "at">,
 ): boolean {
-  // Members may name any key, also that of an account, which has no time.
+  // Members may name any key, including that of an account, which has no timestamp.
   const isRegister = key >= registerKeys.start && key < registerKeys.end;
   const stored = isRegister ? view.get(key) : undefined;
   return stored !== undefined && !isLater(at, headIn(stored).at);
@@ -121,7 +125,7 @@ export interface Given {
   readonly isVouched: boolean;
 }
 
-/** What a new writer needs to judge delivered values. */
+/** What a new writer needs to verify delivered values. */
 export interface TransferTrust {
   readonly network: Network;
   readonly verifier: Verifier;
@@ -129,16 +133,16 @@ export interface TransferTrust {
 }
 
 /**
- * Verifies a delivered value. Returns its time and the writes that store it; `undefined` if it is not valid under its
- * key.
+ * Verifies a delivered value. Returns its timestamp and the writes that store it; `undefined` if it is not valid under
+ * its key.
  */
 export function admit(
   view: RegisterView,
-  given: Given,
+  value: Given,
   trust: TransferTrust,
 ): { readonly at: Timestamp; readonly writes: RegisterWrites } | undefined {
-  if (given.key.startsWith(registerKeys.from(""))) return admitRecord(view, given, trust);
-  return admitProposal(view, given, trust);
+  if (value.key.startsWith(registerKeys.from(""))) return admitRecord(view, value, trust);
+  return admitProposal(view, value, trust);
 }
 
 function admitRecord(
@@ -146,40 +150,45 @@ function admitRecord(
   { key, stored, isVouched }: Given,
   { network, verifier }: TransferTrust,
 ): ReturnType<typeof admit> {
-  const found = decodeRecord(wireIn(stored));
-  if (!found.ok || found.value.group !== network.group) return undefined;
-  const record = found.value;
+  const decoded = decodeRecord(wireIn(stored));
+  if (!decoded.ok || decoded.value.group !== network.group) return undefined;
+  const record = decoded.value;
   const { name, at } = record;
-  const isInPlace = key === registerKeys.newest(name) || key === registerKeys.old(name, at);
-  if (!isInPlace || !(isVouched || isValidRecord({ network, verifier }, record))) return undefined;
-  const shelf = new Shelf(view);
-  shelf.keep(record);
-  const held = shelf.headOf(name)?.at ?? beginning;
-  assert(!isLater(at, held), "the register holds the admitted record or a later one");
-  return { at, writes: shelf.writes };
+  const isUnderOwnKey = key === registerKeys.newest(name) || key === registerKeys.old(name, at);
+  if (!isUnderOwnKey || !(isVouched || isValidRecord({ network, verifier }, record)))
+    return undefined;
+  const store = new Shelf(view);
+  store.keep(record);
+  const storedAt = store.headOf(name)?.at ?? beginning;
+  assert(!isLater(at, storedAt), "the register holds the admitted record or a later one");
+  return { at, writes: store.writes };
 }
 
-/** Without enough vouchers, a proposal is dropped if its client may no longer write the name or is over its quota. */
+/**
+ * Unless f+1 members vouch for it, a proposal is dropped if its client may no longer write the name or is over its
+ * quota.
+ */
 function admitProposal(
   view: RegisterView,
   { key, stored, isVouched }: Given,
   { network, verifier, mayWrite }: TransferTrust,
 ): ReturnType<typeof admit> {
-  const found = read(wireIn(stored), proposalShape, "proposal");
-  if (!found.ok || !isSignedFor(network.group, found.value, verifier)) return undefined;
-  const proposal = found.value;
+  const decoded = read(wireIn(stored), proposalShape, "proposal");
+  if (!decoded.ok || !isSignedFor(network.group, decoded.value, verifier)) return undefined;
+  const proposal = decoded.value;
   const { name, at, id } = proposal;
   const { client } = at;
   if (key !== registerKeys.open(name, client)) return undefined;
-  const shelf = new Shelf(view);
-  const isWelcome =
+  const store = new Shelf(view);
+  const isPermitted =
     isVouched ||
-    (mayWrite(client, name) && shelf.bytesOf(client) <= limits.registerBytesPerClientMax);
-  const before = shelf.openOf(name, client);
-  const isNews = before === undefined || isLater(at, before.at) || (isVouched && before.id === id);
-  if (isWelcome && isNews) {
-    shelf.propose(proposal);
-    assert(shelf.openOf(name, client)?.id === id, "the admitted proposal is the client's last one");
+    (mayWrite(client, name) && store.bytesOf(client) <= limits.registerBytesPerClientMax);
+  const previous = store.openOf(name, client);
+  const isNewer =
+    previous === undefined || isLater(at, previous.at) || (isVouched && previous.id === id);
+  if (isPermitted && isNewer) {
+    store.propose(proposal);
+    assert(store.openOf(name, client)?.id === id, "the admitted proposal is the client's last one");
   }
-  return { at, writes: shelf.writes };
+  return { at, writes: store.writes };
 }

@@ -16,12 +16,12 @@ import { proposeSplit } from "./split-plan.ts";
 import { type CertifiedPoint, type SplitEffect, Splitting } from "./splitting.ts";
 import type { WriterOptions } from "./writer-options.ts";
 
-/** What this host wants done because of its opinions and proofs. */
+/** Effects that follow from this host's opinions and proofs. `say` broadcasts; `tell` sends to one peer. */
 export type AccountabilityEffect =
   | { readonly type: "say"; readonly message: HostMessage }
   | { readonly type: "tell"; readonly peer: Author; readonly message: HostMessage }
   | ({ readonly type: "submit" } & Submission)
-  /** Writers not to wait for, and writers proven to cheat. */
+  /** Writers not to wait for, and writers with proven misbehaviour. */
   | {
       readonly type: "standing";
       readonly shunned: readonly Author[];
@@ -32,7 +32,7 @@ export type AccountabilityEffect =
   | { readonly type: "opinions-signed"; readonly statements: readonly SignedStatement[] }
   | { readonly type: "split-proposed"; readonly plan: Result<SplitPlan> }
   | { readonly type: "state"; readonly writes: Writes }
-  | Exclude<SplitEffect, { type: "saw" | "say" | "tell" }>;
+  | Exclude<SplitEffect, { type: "saw" | "broadcast" | "send" }>;
 
 /** An operator's request to propose a split. */
 export interface SplitRequest {
@@ -42,16 +42,16 @@ export interface SplitRequest {
   readonly proofs: ReadonlyMap<Author, Uint8Array>;
   /** How long ordering must have stalled before, milliseconds. */
   readonly splitAfterMs: number;
-  /** A writer in whose group this host wants to be. It may choose if it has no enemies there. */
+  /** A writer whose group this host wants to join. It may if it has no conflict with a member. */
   readonly friend?: Author | undefined;
 }
 
 /** Messages of peers about other hosts. */
 export type HostReport = Extract<HostMessage, { type: "opinion" | "evidence" | "split" }>;
 
-/** What this host sees around it. */
+/** The progress of consensus and the links, as this host sees them. */
 export interface Surroundings {
-  /** All writers owe their blocks of the round before this one. */
+  /** The current round. Every writer's block of the previous round is due. */
   readonly round: number;
   readonly lastCommit: number;
   /** Whether something waits to be ordered. */
@@ -61,8 +61,8 @@ export interface Surroundings {
 }
 
 /**
- * This host's opinions on the other writers, what it tells of them, and what it can prove. Opinions decide for whom
- * it waits. Each proof is submitted until it is ordered. Neither affects the total order.
+ * This host's opinions on the other writers, and its proofs of their misbehaviour. Opinions decide for whom consensus
+ * waits. Each proof is submitted until it is ordered. Neither affects the total order.
  */
 export class Accountability {
   readonly #options: WriterOptions;
@@ -72,10 +72,10 @@ export class Accountability {
   readonly splitting: Splitting;
   readonly #stall = new Stall();
   #standing = "/";
-  #around: Surroundings | undefined;
-  /** POSIX time minus the time of the steady clock, milliseconds. */
+  #progress: Surroundings | undefined;
+  /** POSIX time minus monotonic time, milliseconds. */
   #offsetMs = 0;
-  /** Bound: one call: the caller takes them. */
+  /** Bound: emptied by every call of `poll`. */
   #effects: AccountabilityEffect[] = [];
 
   constructor(options: WriterOptions, state: () => MirrorState, atMs: number) {
@@ -94,10 +94,11 @@ export class Accountability {
       },
       atMs,
     );
-    // Evidence of a later protocol version would never be ordered, and released peers would blame this host for it.
+    // Evidence of a later protocol version would never be ordered, and peers on older releases would blame this host
+    // for it.
     const ordered = { protocol: state().protocol, tsMs: Number.POSITIVE_INFINITY };
-    const court = { network, verifier, ordered };
-    this.proofs = new Proofs({ self: author, court, get: view.get });
+    const context = { network, verifier, ordered };
+    this.proofs = new Proofs({ self: author, court: context, get: view.get });
     this.splitting = new Splitting({
       network,
       author,
@@ -121,13 +122,13 @@ export class Accountability {
     this.opinions.watch.say(about, opinion, atMs);
   }
 
-  /** Takes a misdeed that this host saw itself. It is dropped if the evidence does not convict. */
+  /** Handles misbehaviour that this host observed itself. It is dropped if the evidence does not convict. */
   saw(evidence: Evidence, atMs: number): void {
     const wire = encodeEvidence(this.#options.network, evidence);
     this.hear(wire, { isTold: false, atMs });
   }
 
-  /** Takes a peer's message about another host. A fault blames the peer. */
+  /** Handles a peer's message about another host. A fault blames the peer. */
   hearFrom(peer: Author, { type, wire }: HostReport, atMs: number): Result<unknown> {
     assert(peer !== this.#options.author, "a host has no link to itself");
     if (type === "opinion") return this.opinions.hear(wire);
@@ -135,52 +136,52 @@ export class Accountability {
     return this.hear(wire, { isTold: true, atMs });
   }
 
-  /** Takes a proof from a peer, the operator or this host itself. Faults: those of {@link Proofs.learn}. */
+  /** Handles a proof from a peer, the operator or this host itself. Faults: those of {@link PendingEvidence.add}. */
   hear(
     wire: Uint8Array,
-    from: { readonly isTold: boolean; readonly atMs: number },
+    origin: { readonly isTold: boolean; readonly atMs: number },
   ): Result<Verdict> {
-    const learnt = this.proofs.learn(wire, from);
-    if (!learnt.ok) return learnt;
-    const { verdict, isNews } = learnt.value;
+    const added = this.proofs.learn(wire, origin);
+    if (!added.ok) return added;
+    const { verdict, isNews } = added.value;
     if (isNews) this.#effects.push({ type: "evidence", verdict });
     if (isNews && verdict.author !== undefined && fitsOrder(wire))
       this.#effects.push({ type: "say", message: { type: "evidence", wire } });
     return { ok: true, value: verdict };
   }
 
-  /** Takes an event of the total order. */
+  /** Handles an event of the total order. */
   onOrdered(event: MirrorEvent): void {
     if (event.type === "opinion") this.opinions.onOrdered(event.statement);
     if (event.type === "convicted") this.proofs.onConvicted(event.conviction);
   }
 
-  /** Sends a peer that has greeted this host what it may have missed. */
+  /** Sends a peer that has completed its handshake what it may have missed. */
   greet(peer: Author): void {
     for (const { wire, author } of this.proofs.found)
-      if (author !== undefined && fitsOrder(wire)) this.#tell(peer, "evidence", wire);
-    for (const { wire } of this.opinions.open) this.#tell(peer, "opinion", wire);
+      if (author !== undefined && fitsOrder(wire)) this.#sendTo(peer, "evidence", wire);
+    for (const { wire } of this.opinions.open) this.#sendTo(peer, "opinion", wire);
     for (const message of this.splitting.greetings(peer))
       this.#effects.push({ type: "tell", peer, message });
   }
 
-  #tell(peer: Author, type: "evidence" | "opinion", wire: Uint8Array): void {
+  #sendTo(peer: Author, type: "evidence" | "opinion", wire: Uint8Array): void {
     this.#effects.push({ type: "tell", peer, message: { type, wire } });
   }
 
-  /** Returns what to do now; called after every input. `atMs` is of the steady clock, `nowMs` of the wall clock. */
-  look(now: Surroundings, atMs: number, nowMs: number): readonly AccountabilityEffect[] {
-    assert(atMs >= nowMs, "the steady clock is never behind the wall clock");
+  /** Returns the effects that are due; called after every input. `atMs` is monotonic time, `nowMs` wall-clock time. */
+  look(progress: Surroundings, atMs: number, nowMs: number): readonly AccountabilityEffect[] {
+    assert(atMs >= nowMs, "the monotonic clock is never behind the wall clock");
     this.#offsetMs = nowMs - atMs;
-    this.#around = now;
-    this.#stall.see(now, atMs);
-    this.#watch(now.round, atMs);
-    this.#tellAll(atMs, nowMs);
-    for (const effect of this.splitting.look(now.certified, now.reachable)) {
+    this.#progress = progress;
+    this.#stall.see(progress, atMs);
+    this.#pollMonitor(progress.round, atMs);
+    this.#publish(atMs, nowMs);
+    for (const effect of this.splitting.look(progress.certified, progress.reachable)) {
       if (effect.type === "saw") this.saw(effect.evidence, atMs);
       else this.#effects.push(effect);
     }
-    this.#stand();
+    this.#updateStanding();
     const writes = this.proofs.takeKept();
     if (writes !== undefined) this.#effects.push({ type: "state", writes });
     const effects = this.#effects;
@@ -188,7 +189,7 @@ export class Accountability {
     return effects;
   }
 
-  #watch(round: number, atMs: number): void {
+  #pollMonitor(round: number, atMs: number): void {
     const { watch } = this.opinions;
     watch.round(round, atMs);
     const { changed, probe } = watch.look(atMs);
@@ -200,7 +201,7 @@ export class Accountability {
   }
 
   /** Submits opinions and proofs to the total order, and sends opinions that are not ordered to peers directly. */
-  #tellAll(atMs: number, nowMs: number): void {
+  #publish(atMs: number, nowMs: number): void {
     const { opinions, proofs } = this;
     for (const segment of [opinions.due(atMs, nowMs), proofs.due(atMs)]) {
       if (segment === undefined) continue;
@@ -212,7 +213,7 @@ export class Accountability {
       this.#effects.push({ type: "say", message: { type: "opinion", wire } });
   }
 
-  /** Present opinions on other writers; none on those that have not answered since this host started. */
+  /** Current opinions on other writers; none on those that have not responded since this host started. */
   get views(): readonly OpinionView[] {
     return this.opinions.views(this.#offsetMs);
   }
@@ -223,7 +224,7 @@ export class Accountability {
     this.#effects.push({ type: "opinions-signed", statements });
   }
 
-  /** Emits a plan to split, or the fault for which there is none: see {@link proposeSplit}. */
+  /** Emits a plan to split, or the fault that prevents one: see {@link proposeSplit}. */
   propose({ parent, proofs, splitAfterMs, friend }: SplitRequest, nowMs: number): void {
     const { network, verifier, author: self } = this.#options;
     const convicted = new Map<Author, Uint8Array>();
@@ -231,7 +232,7 @@ export class Accountability {
       const wire = proofs.get(author);
       if (wire !== undefined) convicted.set(author, wire);
     }
-    const reachable = this.#around?.reachable ?? new Set<Author>();
+    const reachable = this.#progress?.reachable ?? new Set<Author>();
     const plan = proposeSplit({
       network,
       verifier,
@@ -250,10 +251,10 @@ export class Accountability {
     this.#effects.push({ type: "split-proposed", plan });
   }
 
-  /** Tells consensus whom not to wait for and who cheats, if that has changed. */
-  #stand(): void {
-    const found = this.proofs.found.flatMap(({ author }) => author ?? []);
-    const corrupt = new Set([...this.#state().convicted, ...found]);
+  /** Tells consensus which writers are suspected or convicted, if that has changed. */
+  #updateStanding(): void {
+    const proven = this.proofs.found.flatMap(({ author }) => author ?? []);
+    const corrupt = new Set([...this.#state().convicted, ...proven]);
     const { shunned } = this.opinions.watch;
     const standing = `${shunned}/${[...corrupt].sort((a, b) => a - b)}`;
     if (standing === this.#standing) return;
@@ -262,7 +263,7 @@ export class Accountability {
     this.#effects.push({ type: "standing", shunned, corrupt });
   }
 
-  /** When to call {@link look} again even without an input; infinite if nothing is to come. */
+  /** When to call {@link poll} again even without an input; infinite if nothing is scheduled. */
   wakeAtMs(atMs: number): number {
     return Math.max(atMs + 1, Math.min(this.opinions.wakeAtMs(atMs), this.proofs.wakeAtMs));
   }

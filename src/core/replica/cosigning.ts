@@ -13,7 +13,7 @@ import {
 } from "../crypto/index.ts";
 import type { DueRecord } from "../mirror/index.ts";
 
-/** The last checkpoint that this host cosigned; durable before the cosignature leaves. */
+/** The last checkpoint that this host cosigned. It is durable before the cosignature is sent. */
 export interface CosignGuard {
   readonly size: number;
   readonly root: Uint8Array;
@@ -38,21 +38,21 @@ export type CosignEffect =
       readonly first: SizedCosignature;
       readonly second: SizedCosignature;
     }
-  /** A writer cosigned another root than this host computed. That does not prove who cheats, or stands on a fork. */
+  /** A writer cosigned a root other than this host's. That does not prove which of the two is faulty or on a fork. */
   | { readonly type: "other-root"; readonly author: Author };
 
 /** Cosignatures on one due checkpoint. */
-interface Collected {
+interface Collection {
   readonly due: DueRecord;
   readonly cosignatures: Map<Author, Cosignature>;
   /** The first valid cosignature of each writer, whatever its root. */
   readonly first: Map<Author, SizedCosignature>;
-  /** Until when a further cosignature is awaited if a slow clock would date the lease back; `undefined`: no longer. */
-  patientUntilMs: number | undefined;
+  /** Deadline for a further cosignature, if a slow clock would backdate the lease; `undefined` once it has passed. */
+  waitUntilMs: number | undefined;
 }
 
 /** How long a new checkpoint waits for a cosignature that makes its lease recent, milliseconds. */
-const timeoutMs = 1000;
+const leaseWaitMs = 1000;
 
 /**
  * Collects cosignatures on the checkpoints that this host computed itself, and adds its own. It cosigns a size only if
@@ -63,17 +63,17 @@ export class Cosigning {
   readonly #verifier: Verifier;
   #self: { readonly author: Author; readonly signer: Signer } | undefined;
   #guard: CosignGuard;
-  #mine: SizedCosignature | undefined;
+  #lastOwn: SizedCosignature | undefined;
   /** Log size of the newest certified checkpoint; 0 while there is none. */
   #certifiedSize = 0;
   /** The newest certified checkpoint. Further cosignatures on it renew its freshness lease. */
-  #last: (Collected & { leaseS: number }) | undefined;
+  #last: (Collection & { leaseS: number }) | undefined;
   readonly #leaseEveryMs: number;
   /**
    * Log size → due checkpoint that is not certified yet. Bound: `cosignaturesPendingMax` sizes, with two signatures per
    * writer; the oldest is dropped, and a certified size removes those below.
    */
-  readonly #open = new Map<number, Collected>();
+  readonly #open = new Map<number, Collection>();
   /**
    * Cosignatures for sizes that this host has not reached yet, the newest few of each writer. Bound:
    * `cosignaturesPendingMax` per writer; the oldest is dropped, and due ones are removed.
@@ -108,36 +108,36 @@ export class Cosigning {
       "the newest certified checkpoint is kept",
     );
     assert(this.#early.size <= this.#network.writers.length, "only writers cosign early");
-    const isGuarded = this.#mine === undefined || this.#mine.size === this.#guard.size;
+    const isGuarded = this.#lastOwn === undefined || this.#lastOwn.size === this.#guard.size;
     assert(isGuarded, "the last cosignature is the guarded one");
     assert(
-      this.#self !== undefined || this.#mine === undefined,
+      this.#self !== undefined || this.#lastOwn === undefined,
       "a host that left cosigns nothing",
     );
   }
 
-  /** Stops cosigning for good. Cosignatures of others are still collected. */
+  /** Stops cosigning permanently. Cosignatures of others are still collected. */
   leave(): void {
     this.#self = undefined;
-    this.#mine = undefined;
+    this.#lastOwn = undefined;
     this.#assertInvariants();
   }
 
   /** This host's last cosignature, sent to every peer that connects. */
   get mine(): SizedCosignature | undefined {
-    return this.#mine;
+    return this.#lastOwn;
   }
 
   /** Cosigns a checkpoint that became due, and counts the cosignatures that came early. */
   onDue(due: DueRecord, nowMs: number): readonly CosignEffect[] {
     if (due.size <= this.#certifiedSize) return [];
     const effects: CosignEffect[] = [];
-    const patientUntilMs = nowMs + timeoutMs;
-    const collected: Collected = { due, cosignatures: new Map(), first: new Map(), patientUntilMs };
-    this.#open.set(due.size, collected);
+    const waitUntilMs = nowMs + leaseWaitMs;
+    const collection: Collection = { due, cosignatures: new Map(), first: new Map(), waitUntilMs };
+    this.#open.set(due.size, collection);
     this.#evictOpen();
-    assert(this.#open.has(due.size), "older checkpoints make room for the newest");
-    effects.push(...this.#sign(collected, nowMs));
+    assert(this.#open.has(due.size), "the newest checkpoint is never evicted");
+    effects.push(...this.#sign(collection, nowMs));
     for (const [author, early] of this.#early) {
       for (const cosignature of early.filter(({ size }) => size === due.size)) {
         effects.push(...this.onCosignature(author, cosignature));
@@ -153,41 +153,41 @@ export class Cosigning {
 
   /** When {@link renew} has something to do. */
   get renewAtMs(): number {
-    return Math.min(this.#signAgainAtMs, this.#held?.patientUntilMs ?? Number.POSITIVE_INFINITY);
+    return Math.min(this.#signAgainAtMs, this.#delayed?.waitUntilMs ?? Number.POSITIVE_INFINITY);
   }
 
-  /** The oldest checkpoint that a quorum cosigned, and that waits for a better lease. */
-  get #held(): Collected | undefined {
-    for (const one of this.#open.values())
-      if (one.cosignatures.size >= this.#network.quorum) return one;
+  /** The oldest checkpoint that a quorum cosigned, and that waits for a more recent lease. */
+  get #delayed(): Collection | undefined {
+    for (const collection of this.#open.values())
+      if (collection.cosignatures.size >= this.#network.quorum) return collection;
     return undefined;
   }
 
   /** When to cosign the newest certified checkpoint again. Infinite if this host's last cosignature is on another. */
   get #signAgainAtMs(): number {
-    const isNewest = this.#last !== undefined && this.#mine?.size === this.#last.due.size;
-    if (!isNewest || this.#mine === undefined) return Number.POSITIVE_INFINITY;
-    return this.#mine.timeS * 1000 + this.#leaseEveryMs;
+    const isNewest = this.#last !== undefined && this.#lastOwn?.size === this.#last.due.size;
+    if (!isNewest || this.#lastOwn === undefined) return Number.POSITIVE_INFINITY;
+    return this.#lastOwn.timeS * 1000 + this.#leaseEveryMs;
   }
 
   /**
-   * If it is time, certifies a checkpoint that waited in vain, or cosigns the newest certified one again: it is still the
-   * newest (C2SP tlog-cosignature).
+   * If it is time, certifies a checkpoint whose wait has timed out. Or cosigns the newest certified one again, to state
+   * that it is still the newest (C2SP tlog-cosignature).
    */
   renew(nowMs: number): readonly CosignEffect[] {
-    const held = this.#held;
+    const delayed = this.#delayed;
     // The clock may have been set back meanwhile.
-    const leftMs = (held?.patientUntilMs ?? nowMs) - nowMs;
-    if (held !== undefined && (leftMs <= 0 || leftMs > timeoutMs)) {
-      held.patientUntilMs = undefined;
-      return this.#certify(held);
+    const leftMs = (delayed?.waitUntilMs ?? nowMs) - nowMs;
+    if (delayed !== undefined && (leftMs <= 0 || leftMs > leaseWaitMs)) {
+      delayed.waitUntilMs = undefined;
+      return this.#certify(delayed);
     }
     const last = this.#last;
     return last === undefined || nowMs < this.#signAgainAtMs ? [] : this.#sign(last, nowMs);
   }
 
-  #sign(collected: Collected, nowMs: number): readonly CosignEffect[] {
-    const { due } = collected;
+  #sign(collection: Collection, nowMs: number): readonly CosignEffect[] {
+    const { due } = collection;
     const isSame = due.size === this.#guard.size && equalBytes(due.root, this.#guard.root);
     if (this.#self === undefined || (due.size <= this.#guard.size && !isSame)) return [];
     assert(due.size >= this.#guard.size, "no smaller size is cosigned after a larger one");
@@ -195,21 +195,21 @@ export class Cosigning {
     const timeS = Math.floor(nowMs / 1000);
     const signed = cosign(this.#checkpoint(due), { name, signer: this.#self.signer, timeS });
     this.#guard = { size: due.size, root: due.root };
-    this.#mine = { size: due.size, root: due.root, timeS, signature: signed.signature };
-    collected.cosignatures.set(this.#self.author, signed);
+    this.#lastOwn = { size: due.size, root: due.root, timeS, signature: signed.signature };
+    collection.cosignatures.set(this.#self.author, signed);
     return [
       { type: "guard-checkpoint", guard: this.#guard },
-      { type: "cosigned", cosignature: this.#mine },
-      ...this.#certify(collected),
+      { type: "cosigned", cosignature: this.#lastOwn },
+      ...this.#certify(collection),
     ];
   }
 
-  /** Takes a cosignature of another writer. It is kept if this host has not reached its size yet. */
+  /** Handles another writer's cosignature. It is buffered if this host has not reached its size yet. */
   onCosignature(author: Author, sized: SizedCosignature): readonly CosignEffect[] {
     if (sized.size < this.#certifiedSize) return [];
     const isCertified = sized.size === this.#certifiedSize;
-    const collected = isCertified ? this.#last : this.#open.get(sized.size);
-    if (collected !== undefined) return this.#collect(author, sized, collected);
+    const collection = isCertified ? this.#last : this.#open.get(sized.size);
+    if (collection !== undefined) return this.#collect(author, sized, collection);
     if (isCertified) return [];
     const early = this.#early.get(author) ?? [];
     this.#early.set(author, [...early, sized].slice(-limits.cosignaturesPendingMax));
@@ -217,25 +217,30 @@ export class Cosigning {
     return [];
   }
 
-  #collect(author: Author, sized: SizedCosignature, collected: Collected): readonly CosignEffect[] {
-    assert(sized.size === collected.due.size, "a cosignature counts for its own size");
-    const first = collected.first.get(author);
+  #collect(
+    author: Author,
+    sized: SizedCosignature,
+    collection: Collection,
+  ): readonly CosignEffect[] {
+    assert(sized.size === collection.due.size, "a cosignature counts for its own size");
+    const first = collection.first.get(author);
     const isRepeated = first !== undefined && equalBytes(first.root, sized.root);
-    if (isRepeated && sized.timeS <= (collected.cosignatures.get(author)?.timeS ?? 0)) return [];
+    if (isRepeated && sized.timeS <= (collection.cosignatures.get(author)?.timeS ?? 0)) return [];
     const cosigner = this.#network.cosigners[author];
     if (cosigner === undefined) return [];
     const cosignature = { name: cosigner.name, timeS: sized.timeS, signature: sized.signature };
-    const theirs = this.#checkpoint(sized);
-    if (!verifyCosignature(theirs, cosignature, { cosigner, verifier: this.#verifier })) return [];
+    const checkpoint = this.#checkpoint(sized);
+    if (!verifyCosignature(checkpoint, cosignature, { cosigner, verifier: this.#verifier }))
+      return [];
     if (first !== undefined && !isRepeated)
       return [{ type: "contradiction", author, first, second: sized }];
-    collected.first.set(author, sized);
-    if (!equalBytes(sized.root, collected.due.root)) return [{ type: "other-root", author }];
-    collected.cosignatures.set(author, cosignature);
-    return this.#certify(collected);
+    collection.first.set(author, sized);
+    if (!equalBytes(sized.root, collection.due.root)) return [{ type: "other-root", author }];
+    collection.cosignatures.set(author, cosignature);
+    return this.#certify(collection);
   }
 
-  /** Takes a certified checkpoint from elsewhere. It counts if this host computed the same root for its size. */
+  /** Handles a certified checkpoint from another source. It counts if this host computed the same root for its size. */
   onNote(note: string): readonly CosignEffect[] {
     const { origin, epoch, cosigners, quorum } = this.#network;
     const verified = verifyNote(note, {
@@ -255,20 +260,20 @@ export class Cosigning {
   }
 
   /** Makes a certified checkpoint the newest one, and drops those that are not larger. */
-  #settle(collected: Collected, leaseS: number): void {
-    const { size } = collected.due;
+  #settle(collection: Collection, leaseS: number): void {
+    const { size } = collection.due;
     assert(size >= this.#certifiedSize, "certified checkpoints only grow");
     const isLater = size > this.#certifiedSize || leaseS > (this.#last?.leaseS ?? 0);
     assert(isLater, "a renewal extends the lease");
     this.#certifiedSize = size;
-    this.#last = { ...collected, leaseS };
+    this.#last = { ...collection, leaseS };
     for (const older of this.#open.keys()) if (older <= size) this.#open.delete(older);
     this.#assertInvariants();
   }
 
   /** Certifies a checkpoint that a quorum cosigned, and again when its lease has grown by half a renewal interval. */
-  #certify(collected: Collected): readonly CosignEffect[] {
-    const { due, cosignatures } = collected;
+  #certify(collection: Collection): readonly CosignEffect[] {
+    const { due, cosignatures } = collection;
     const { quorum } = this.#network;
     if (cosignatures.size < quorum || due.size < this.#certifiedSize) return [];
     assert(cosignatures.size <= this.#network.writers.length, "each writer cosigns once");
@@ -277,11 +282,11 @@ export class Cosigning {
     const isRenewal = due.size === this.#certifiedSize;
     if (isRenewal && 1000 * (leaseS - (this.#last?.leaseS ?? 0)) < this.#leaseEveryMs / 2)
       return [];
-    // Under load, one that waits would be evicted.
+    // Under load, a checkpoint that waits would be evicted.
     const mayWait =
-      collected.patientUntilMs !== undefined && this.#open.size < limits.cosignaturesPendingMax / 2;
-    if (!isRenewal && mayWait && this.#isDatedBack(times)) return [];
-    this.#settle(collected, leaseS);
+      collection.waitUntilMs !== undefined && this.#open.size < limits.cosignaturesPendingMax / 2;
+    if (!isRenewal && mayWait && this.#isBackdated(times)) return [];
+    this.#settle(collection, leaseS);
     const ordered = [...cosignatures]
       .sort(([a], [b]) => a - b)
       .map(([, cosignature]) => cosignature);
@@ -292,9 +297,9 @@ export class Cosigning {
 
   /**
    * Whether the lease of these times, newest first, is far behind an honest writer's clock, and a further cosignature
-   * could mend that. Clients would refuse the new state as stale.
+   * could fix that. Clients would refuse the new state as stale.
    */
-  #isDatedBack(times: readonly number[]): boolean {
+  #isBackdated(times: readonly number[]): boolean {
     const { quorum, writers } = this.#network;
     const behindS = (times[writers.length - quorum] ?? 0) - (times[quorum - 1] ?? 0);
     return times.length < writers.length && 1000 * behindS > this.#leaseEveryMs / 2;

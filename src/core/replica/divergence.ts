@@ -5,16 +5,16 @@ import type { SizedCosignature } from "./cosigning.ts";
 import type { Executor } from "./executor.ts";
 
 /**
- * Notices that a quorum of the other writers has another log than this one. Such logs differ in their sizes too, so their
- * cosignatures need not be for any checkpoint that this host has open.
+ * Detects that a quorum of the other writers has a different log from this host's. Such logs differ in their sizes too,
+ * so their cosignatures need not be for any checkpoint that this host has open.
  */
 export class DivergenceWatch {
   readonly #network: Network;
   readonly #verifier: Verifier;
   readonly #executor: Executor;
   /**
-   * Each writer's oldest cosignature for a size that this host has not reached. Logs that differ never agree again.
-   * Bound: one cosignature per writer.
+   * Each writer's oldest cosignature for a size that this host has not reached. The oldest suffices, because logs that
+   * differ never agree again. Bound: one per writer.
    */
   readonly #ahead = new Map<Author, SizedCosignature>();
   /** Bound: one per writer. */

@@ -17,7 +17,7 @@ import type { CosignGuard } from "./cosigning.ts";
 import type { OpinionView } from "./opinions.ts";
 import type { JoinRecord } from "./splitting.ts";
 
-/** An input of a writer's machine. */
+/** An input of a writer's state machine. */
 export type HostInput =
   | { readonly type: "start" }
   | { readonly type: "peer-up"; readonly peer: Author; readonly session: number }
@@ -36,22 +36,22 @@ export type HostInput =
       readonly about: Author;
       readonly opinion: Opinion | undefined;
     }
-  /** A proof of misbehaviour that did not come from a peer. The caller has judged it. */
+  /** A proof of misbehaviour that did not come from a peer. The caller has verified it. */
   | { readonly type: "evidence"; readonly wire: Uint8Array }
   /** A plan to split. The caller has verified it. */
   | { readonly type: "split-plan"; readonly wire: Uint8Array }
   /** The operator consents to a plan. */
   | { readonly type: "split-join"; readonly plan: Digest }
-  /** Asks for this host's opinions with its signature; answered by `opinions-signed`. */
+  /** Requests this host's signed opinions. The result is the effect `opinions-signed`. */
   | { readonly type: "sign-opinions" }
-  /** The operator wants to split; answered by `split-proposed`. */
+  /** The operator wants to split. The result is the effect `split-proposed`. */
   | ({ readonly type: "propose-split" } & SplitRequest)
   | { readonly type: "tick" };
 
-/** An input of a follower's machine. */
+/** An input of a follower's state machine. */
 export type FollowerInput =
   | { readonly type: "start" }
-  /** The answer of an untrusted source: certified batches, and perhaps a checkpoint note. */
+  /** New commits from an untrusted source: certified batches, and perhaps a checkpoint note. */
   | {
       readonly type: "news";
       readonly source: string;
@@ -67,14 +67,16 @@ export type HostRecord =
   | { readonly type: "guard-checkpoint"; readonly guard: CosignGuard }
   | { readonly type: "guard-split"; readonly record: JoinRecord };
 
-/** What a machine asks its host to do. Effects are performed in order. */
+/** What a state machine requires its host to do. Effects are performed in order. */
 export type HostEffect =
   | { readonly type: "state"; readonly writes: Writes }
-  /** This host took a batch of the total order. Batches deferred earlier follow later, in order. */
+  /**
+   * This host accepted a batch of the total order. A deferred batch is reported when it is read back, still in order.
+   */
   | { readonly type: "accepted"; readonly batch: AcceptedBatch }
   /**
-   * Asks for the batches after `after` up to `until`, read back from the log as the input `batches`. Execution left
-   * them there because memory was full while it waited for a change list.
+   * Requests the batches after `after` up to `until` from the write-ahead log, as the input `batches`. Execution left
+   * them there because its queue was full while it waited for a change list.
    */
   | { readonly type: "batches-needed"; readonly after: number; readonly until: number }
   /** A batch was executed. `firstMessage` is the index of its first application message, if it has any. */
@@ -86,24 +88,24 @@ export type HostEffect =
     }
   | { readonly type: "mirror"; readonly event: MirrorEvent }
   | { readonly type: "changes-needed"; readonly changes: ChangesRef; readonly update: Digest }
-  /** The follower processed an answer. A fault blames the source; what came before it in the answer was taken. */
+  /** The follower processed a source's response. A fault blames the source; what preceded the fault was accepted. */
   | { readonly type: "news-taken"; readonly source: string; readonly fault: Fault | undefined }
-  /** Execution used up its time slice. Step the machine with `changes-here` after other work had its turn. */
+  /** Execution used up its time slice. Yield to other work, then step the state machine with `changes-here`. */
   | { readonly type: "execution-paused" }
   | { readonly type: "certified"; readonly due: DueRecord; readonly note: string }
   | { readonly type: "certificate"; readonly certificate: Certificate }
   | { readonly type: "send"; readonly link: LinkName; readonly frame: Uint8Array }
-  /** Sends one frame to all writers that greeted this host. */
+  /** Sends one frame to all writers that have completed the handshake. */
   | { readonly type: "broadcast"; readonly links: readonly LinkName[]; readonly frame: Uint8Array }
-  /** Answers a peer from the log with those of the records that are stored. */
+  /** Sends a peer those of the named records that the write-ahead log has. */
   | {
       readonly type: "serve-records";
       readonly link: LinkName;
       readonly names: readonly RecordName[];
     }
-  /** Answers a peer from the log with certified batches after `after`. */
+  /** Sends a peer the certified batches after `after` from the write-ahead log. */
   | { readonly type: "serve-range"; readonly link: LinkName; readonly after: number }
-  /** A proof of misbehaviour that is new to this host and not ordered yet, found here or received. */
+  /** A proof of misbehaviour that is new to this host and not ordered yet, found locally or received. */
   | { readonly type: "evidence"; readonly verdict: Verdict }
   /** This host changed its opinion on another writer. */
   | { readonly type: "opinion"; readonly view: OpinionView }
@@ -116,7 +118,9 @@ export type HostEffect =
   | { readonly type: "disconnect"; readonly peer: Author; readonly code: string }
   | { readonly type: "dropped"; readonly code: string; readonly peer: Author | undefined }
   | { readonly type: "violation"; readonly detail: string }
-  /** Step the machine again then. Every step names all times that it waits for, so only the earliest need be kept. */
+  /**
+   * Step the state machine again at this time. Every step repeats all its timers, so only the earliest need be kept.
+   */
   | { readonly type: "wake"; readonly atMs: number };
 
 /**
@@ -150,7 +154,7 @@ export const canWait: Readonly<Record<HostEffect["type"], boolean>> = {
 };
 
 /** Effects that only a writer or only a reader performs. */
-type OwnEffect =
+type RoleSpecificEffect =
   | "send"
   | "broadcast"
   | "serve-records"
@@ -163,9 +167,9 @@ type OwnEffect =
   | "news-taken";
 
 /** Effects that writers and readers perform alike. */
-export type SharedEffect = Exclude<HostEffect, { type: OwnEffect | "wake" | "violation" }>;
+export type SharedEffect = Exclude<HostEffect, { type: RoleSpecificEffect | "wake" | "violation" }>;
 
-/** What a writer's machine asks its host to do. */
+/** What a writer's state machine requires its host to do. */
 export type WriterEffect = Exclude<HostEffect, { type: "news-taken" }>;
 
 /** The records and effects of one step of a writer. */
@@ -184,7 +188,7 @@ type WriterOnly =
   | "split-proposed"
   | "split";
 
-/** What a follower's machine asks its host to do. */
+/** What a follower's state machine requires its host to do. */
 export type FollowerEffect = Exclude<HostEffect, { type: WriterOnly }>;
 export type FollowerStep = Step<HostRecord, FollowerEffect>;
 
@@ -192,8 +196,8 @@ export type FollowerStep = Step<HostRecord, FollowerEffect>;
 export interface WriterVitals extends ConsensusVitals {
   /** Batches accepted and not executed yet. */
   readonly backlog: number;
-  /** Writers that are linked and have greeted this host. */
+  /** Writers that are linked and have completed the handshake. */
   readonly peers: readonly Author[];
-  /** This host's current opinions on other writers; none on those that have not answered since it started. */
+  /** This host's current opinions on other writers; none on those that have not responded since it started. */
   readonly opinions: readonly OpinionView[];
 }

@@ -19,12 +19,15 @@ import {
 import type { HostEffect } from "./effects.ts";
 
 /** Work in one time slice, in the units of {@link Steps}: about ten milliseconds. */
-const defaultWorkAtOnce = 1024;
+const defaultSliceWork = 1024;
 
-/** Batches, and their bytes, that wait in memory for a change list. Further ones stay in the log and are read back. */
-const waitingMax = { batches: 256, bytes: 32 * 1024 * 1024 };
+/**
+ * Most batches, and bytes, that wait in memory for a change list. Further ones stay in the write-ahead log and are read
+ * back.
+ */
+const queueMax = { batches: 256, bytes: 32 * 1024 * 1024 };
 
-/** What the executor asks of its host, in this order. */
+/** What the executor requires its host to do, in this order. */
 export type ExecutorEffect = Extract<
   HostEffect,
   {
@@ -40,8 +43,8 @@ export type ExecutorEffect = Extract<
 >;
 
 /**
- * Stores the state at a certified checkpoint, from which a split may start, together with the note that proves it. After
- * a crash a host must have both or neither: with the state alone it could take part in no split.
+ * Stores the state at a certified checkpoint, from which a split may start, together with the note that proves it.
+ * After a crash a host must have both or neither: with the state alone it could not take part in a split.
  */
 export function certifiedWrites(state: MirrorState, note: string): ExecutorEffect {
   const writes = new Map([
@@ -52,15 +55,15 @@ export function certifiedWrites(state: MirrorState, note: string): ExecutorEffec
 }
 
 /**
- * Executes accepted batches in order. It stops at a batch whose change list is missing, while ordering goes on: batches
- * that find no room in memory stay in the log and are read back later.
+ * Executes accepted batches in order. It stops at a batch whose change list is missing, while ordering continues.
+ * Batches that do not fit its queue are deferred: they stay in the write-ahead log and are read back later.
  */
 export class Executor {
   readonly #config: MirrorConfig;
   readonly #view: MirrorView;
   /**
    * Writes that the store does not have yet. Later batches of the same step read them here. Bound: the writes of one
-   * turn, each batch within `PublishingRoom`; cleared once the store has them.
+   * iteration of the host's loop, each batch within its commit budget; cleared once the store has them.
    */
   readonly #unwritten = new Overlay<Uint8Array | undefined>();
   /**
@@ -68,32 +71,32 @@ export class Executor {
    * oldest is dropped, and a certified size removes those below.
    */
   readonly #dueStates = new Map<number, MirrorState>();
-  /** Bound: 256 batches or 32 MiB (`waitingMax`), and one more; the others stay in the log. */
+  /** Bound: `queueMax`, 256 batches or 32 MiB plus one batch; the others are deferred. */
   #queue: { readonly batch: OrderedBatch; readonly bytes: number }[] = [];
   #queuedBytes = 0;
-  /** Index of the newest batch that was left in the log; 0 while none is there. */
+  /** Index of the newest deferred batch; 0 while there is none. */
   #deferredTo = 0;
   /**
-   * This host's tickets in those batches, which the log does not keep: batch → payload → tickets. Bound: own payloads
-   * in batches that stay in the log, bounded by what may wait to be proposed; reading back removes them.
+   * This host's tickets in deferred batches, which the write-ahead log does not keep: batch → payload → tickets. Bound:
+   * this host's payloads in deferred batches, limited like its pending submissions; reading a batch back removes them.
    */
   readonly #tickets = new Map<number, ReadonlyMap<number, readonly number[]>>();
-  /** Whether a `batches-needed` is not answered yet. */
-  #isAsking = false;
+  /** Whether a `batches-needed` effect is outstanding. */
+  #isReadingBack = false;
   #state: MirrorState;
-  readonly #workAtOnce: number;
+  readonly #sliceWork: number;
   /** Execution of the first queued batch, in progress. None of its effects are visible until it completes. */
-  #begun: Executing<Executed> | undefined;
+  #inProgress: Executing<Executed> | undefined;
 
   // biome-ignore lint/complexity/useMaxParams: the time slice is there for tests
   constructor(
     state: MirrorState,
     config: MirrorConfig,
     view: MirrorView,
-    workAtOnce: number = defaultWorkAtOnce,
+    sliceWork: number = defaultSliceWork,
   ) {
-    assert(workAtOnce > 0, "a time slice has room for work");
-    this.#workAtOnce = workAtOnce;
+    assert(sliceWork > 0, "a time slice is not empty");
+    this.#sliceWork = sliceWork;
     this.#state = state;
     this.#config = config;
     this.#view = {
@@ -106,19 +109,22 @@ export class Executor {
     };
   }
 
-  /** What holds between two calls. */
+  /** Checks the invariants between two calls. */
   #assertInvariants(): void {
     const { length } = this.#queue;
     const last = this.#lastQueued;
-    assert(length <= waitingMax.batches, "the queue is bounded");
+    assert(length <= queueMax.batches, "the queue is bounded");
     assert(last === this.#state.commit.index + length, "the queue continues the state");
     assert(length > 0 || this.#queuedBytes === 0, "an empty queue has no bytes");
-    assert(length > 0 || this.#begun === undefined, "only a queued batch is in progress");
+    assert(length > 0 || this.#inProgress === undefined, "only a queued batch is in progress");
     assert(length === 0 || !this.isOver, "no batch waits once the epoch has ended");
     assert(this.#deferredTo === 0 || this.#deferredTo > last, "deferred batches follow the queue");
     const deferred = Math.max(0, this.#deferredTo - last);
     assert(this.#tickets.size <= deferred, "only deferred batches keep tickets");
-    assert(!this.#isAsking || deferred > 0 || this.isOver, "only deferred batches are asked for");
+    assert(
+      !this.#isReadingBack || deferred > 0 || this.isOver,
+      "only deferred batches are requested",
+    );
   }
 
   /** Tells the executor that the store has all writes handed out so far. */
@@ -145,12 +151,12 @@ export class Executor {
   }
 
   /**
-   * Restores the state at the last due checkpoint after a restart. If something followed the checkpoint, an empty batch
-   * or the first leaf of a new group, the recovered state is another one. No split may start from it.
+   * Restores the state at the last due checkpoint after a restart. If an empty batch or the first leaf of a new group
+   * followed the checkpoint, the recovered state differs from it, and no split may start from that state.
    */
   rememberDue({ size, commit }: DueRecord): void {
-    const isThere = this.#state.commit.index === commit && this.#state.log.size === size;
-    if (isThere) this.#dueStates.set(size, this.#state);
+    const isAtCheckpoint = this.#state.commit.index === commit && this.#state.log.size === size;
+    if (isAtCheckpoint) this.#dueStates.set(size, this.#state);
   }
 
   /** Number of accepted batches that are not executed yet, in memory and in the log. */
@@ -168,7 +174,7 @@ export class Executor {
   }
 
   get #isFull(): boolean {
-    return this.#queue.length >= waitingMax.batches || this.#queuedBytes >= waitingMax.bytes;
+    return this.#queue.length >= queueMax.batches || this.#queuedBytes >= queueMax.bytes;
   }
 
   /** Whether the epoch has ended. What the old committee orders beyond its last batch is void. */
@@ -176,20 +182,23 @@ export class Executor {
     return this.#state.membership.next !== undefined;
   }
 
-  /** Takes the next batch of the total order. */
+  /** Accepts the next batch of the total order. */
   accept(batch: AcceptedBatch): readonly ExecutorEffect[] {
     this.#assertInvariants();
     if (this.isOver) return [];
     // After a restart, consensus may repeat batches that the state has executed.
     if (batch.index <= Math.max(this.#lastQueued, this.#deferredTo)) return [];
     if (this.#isFull || this.#deferredTo > 0) return this.#defer(batch);
-    return this.#take(batch);
+    return this.#enqueue(batch);
   }
 
-  /** Takes batches read back from the log. Ignores batches that are not next in order, or find no room. */
+  /**
+   * Accepts batches read back from the write-ahead log. Ignores those that are not next in order or do not fit the
+   * queue.
+   */
   acceptAgain(batches: readonly AcceptedBatch[]): readonly ExecutorEffect[] {
     this.#assertInvariants();
-    this.#isAsking = false;
+    this.#isReadingBack = false;
     const effects: ExecutorEffect[] = [];
     for (const batch of batches) {
       if (batch.index !== this.#lastQueued + 1 || this.#isFull || this.isOver) continue;
@@ -199,14 +208,14 @@ export class Executor {
         ...payload,
         tickets: tickets?.get(i) ?? payload.tickets,
       }));
-      effects.push(...this.#take({ ...batch, payloads }));
+      effects.push(...this.#enqueue({ ...batch, payloads }));
     }
     if (this.#lastQueued >= this.#deferredTo) this.#deferredTo = 0;
-    // If none could be read, the next input asks again.
-    return effects.length === 0 ? [] : [...effects, ...this.#ask()];
+    // If none could be read, the next input requests them again.
+    return effects.length === 0 ? [] : [...effects, ...this.#requestDeferred()];
   }
 
-  /** Leaves a batch in the log, and remembers this host's tickets in it. */
+  /** Leaves a batch in the write-ahead log, and remembers this host's tickets in it. */
   #defer({ index, payloads }: AcceptedBatch): readonly ExecutorEffect[] {
     const last = Math.max(this.#lastQueued, this.#deferredTo);
     assert(index === last + 1, "batches are accepted in order");
@@ -215,28 +224,28 @@ export class Executor {
       tickets.some((ticket) => ticket !== 0) ? [[i, tickets] as const] : [],
     );
     if (own.length > 0) this.#tickets.set(index, new Map(own));
-    return this.#ask();
+    return this.#requestDeferred();
   }
 
-  /** Asks for deferred batches once half of the room is free. */
-  #ask(): readonly ExecutorEffect[] {
-    if (this.#deferredTo === 0 || this.#isAsking || this.#queue.length > waitingMax.batches / 2)
+  /** Requests deferred batches once the queue is half empty. */
+  #requestDeferred(): readonly ExecutorEffect[] {
+    if (this.#deferredTo === 0 || this.#isReadingBack || this.#queue.length > queueMax.batches / 2)
       return [];
-    if (this.#queuedBytes > waitingMax.bytes / 2) return [];
-    this.#isAsking = true;
+    if (this.#queuedBytes > queueMax.bytes / 2) return [];
+    this.#isReadingBack = true;
     const after = this.#lastQueued;
-    const until = Math.min(this.#deferredTo, after + waitingMax.batches / 2);
+    const until = Math.min(this.#deferredTo, after + queueMax.batches / 2);
     assert(until > after, "deferred batches follow the queue");
     return [{ type: "batches-needed", after, until }];
   }
 
-  #take(batch: AcceptedBatch): readonly ExecutorEffect[] {
+  #enqueue(batch: AcceptedBatch): readonly ExecutorEffect[] {
     assert(batch.index === this.#lastQueued + 1, "batches are executed in order");
     const isWaiting = this.#queue.length > 0;
-    const bytes = bytesOf(batch);
+    const bytes = batchBytes(batch);
     this.#queue.push({ batch: orderedBatch(batch), bytes });
     this.#queuedBytes += bytes;
-    // What the first batch waits for was requested already.
+    // The change list that the first batch waits for was requested already.
     return [{ type: "accepted", batch }, ...(isWaiting ? [] : this.#run())];
   }
 
@@ -252,7 +261,7 @@ export class Executor {
   /** Executes queued batches until one needs a change list or the time slice is used up. */
   run(): readonly ExecutorEffect[] {
     this.#assertInvariants();
-    return [...this.#run(), ...this.#ask()];
+    return [...this.#run(), ...this.#requestDeferred()];
   }
 
   /** Executes a batch until it is `done`, lacks a change list, or used up `left` units of work. */
@@ -261,12 +270,12 @@ export class Executor {
     left: number,
   ): { readonly done?: Executed; readonly missing?: MissingChanges; readonly left: number } {
     assert(left > 0, "the time slice is not used up");
-    const use = { view: this.#view, config: this.#config };
-    this.#begun ??= executing(this.#state, batch, use);
+    const context = { view: this.#view, config: this.#config };
+    this.#inProgress ??= executing(this.#state, batch, context);
     for (let work = left; ; ) {
-      const step = this.#begun.next();
+      const step = this.#inProgress.next();
       if (step.done === true) {
-        this.#begun = undefined;
+        this.#inProgress = undefined;
         return { done: step.value, left: work };
       }
       if (typeof step.value !== "number") return { missing: step.value, left: work };
@@ -277,7 +286,7 @@ export class Executor {
 
   #run(): readonly ExecutorEffect[] {
     const effects: ExecutorEffect[] = [];
-    let work = this.#workAtOnce;
+    let work = this.#sliceWork;
     for (let first = this.#queue[0]; first !== undefined; first = this.#queue[0]) {
       const { done, missing, left } = this.#advance(first.batch, work);
       work = left;
@@ -286,22 +295,22 @@ export class Executor {
       this.#queue.shift();
       this.#queuedBytes -= first.bytes;
       assert(this.#queuedBytes >= 0, "the queue never has negative bytes");
-      this.#executed(first.batch, done, effects);
-      if (this.isOver) this.#forgetRest();
+      this.#applyExecuted(first.batch, done, effects);
+      if (this.isOver) this.#dropQueued();
     }
     return effects;
   }
 
   /** Drops everything that waits, since the epoch has ended. */
-  #forgetRest(): void {
-    assert(this.#begun === undefined, "an epoch ends between two batches");
+  #dropQueued(): void {
+    assert(this.#inProgress === undefined, "an epoch ends between two batches");
     this.#queue = [];
     this.#queuedBytes = 0;
     this.#deferredTo = 0;
     this.#tickets.clear();
   }
 
-  #executed(
+  #applyExecuted(
     { index }: OrderedBatch,
     { state, writes, events, appends }: Executed,
     effects: ExecutorEffect[],
@@ -326,7 +335,7 @@ export class Executor {
   }
 }
 
-function bytesOf({ payloads }: AcceptedBatch): number {
+function batchBytes({ payloads }: AcceptedBatch): number {
   let bytes = 0;
   for (const { segments } of payloads)
     for (const segment of segments) bytes += segmentBytes(segment);

@@ -13,40 +13,41 @@ export interface FollowerOptions {
   readonly verifier: Verifier;
   readonly view: MirrorView;
   readonly recovery: HostRecovery;
-  /** Where the host stops following this network, to go on with a later epoch or a group that split from it there. */
+  /**
+   * Where the host stops following this network, to continue with a later epoch or with a group that split off there.
+   */
   readonly until?: NetworkParent["at"];
 }
 
 /** Due checkpoints whose roots are kept for comparison. */
-const dueKept = 256;
+const dueMax = 256;
 
 /**
- * A reader. It takes certified batches from any source, executes them itself, and compares the roots of its log with
- * the roots that writers cosigned. It signs nothing and trusts no single host.
+ * The state machine of a reader host. It accepts certified batches from any source, executes them itself, and compares
+ * the roots of its transparency log with the roots that writers cosigned. It signs nothing and trusts no single host.
  */
 export class FollowerHost {
   readonly #network: Network;
   readonly #verifier: Verifier;
   readonly #executor: Executor;
-  /** Batches of the log that the recovered state lacks. */
+  /** Batches of the write-ahead log that the recovered state lacks. */
   readonly #replayed: readonly AcceptedBatch[];
   readonly #until: NetworkParent["at"] | undefined;
   /**
-   * Log size → checkpoint that this host computed, oldest first. Bound: `dueKept` (256) sizes; the oldest is dropped,
-   * and a compared size removes those below.
+   * Log size → checkpoint that this host computed, oldest first. Bound: `dueMax` (256) sizes after each run; the oldest
+   * is dropped, and a compared size removes those below.
    */
   readonly #due = new Map<number, DueRecord>();
-  /** The last batch taken, executed or not. */
+  /** The last accepted batch, executed or not. */
   #last: BatchPoint;
   /** The newest certified checkpoint whose root this host computed too. */
   #certified: { readonly due: DueRecord; readonly leaseS: number } | undefined;
   /**
-   * Certified checkpoints that execution has not reached: the nearest and the newest. If each newer one replaced the
-   * nearest, a reader that executes more slowly than publishers publish would never compare any. Bound: two
-   * checkpoints: the nearest and the newest.
+   * Certified checkpoints that execution has not reached. If each newer one replaced the nearest, a reader that
+   * executes more slowly than publishers publish would never compare any. Bound: two, the nearest and the newest.
    */
   #waiting: readonly CertifiedCheckpoint[] = [];
-  #made = new StepBuilder<HostRecord, FollowerEffect>();
+  #step = new StepBuilder<HostRecord, FollowerEffect>();
 
   constructor(options: FollowerOptions) {
     const { network, recovery, verifier } = options;
@@ -63,7 +64,7 @@ export class FollowerHost {
     this.#executor.rememberDue(recovery.due);
   }
 
-  /** What holds between two steps. */
+  /** Checks the invariants between two steps. */
   #assertInvariants(): void {
     const [nearest = Infinity, newest = Infinity] = this.awaited;
     assert(this.#waiting.length <= 2, "at most two checkpoints wait");
@@ -72,15 +73,18 @@ export class FollowerHost {
     assert(nearest > this.state.log.size, "a checkpoint that was reached waits no more");
     const [oldest = Infinity] = this.#due.keys();
     assert(oldest > (this.#certified?.due.size ?? 0), "certified checkpoints are due no more");
-    assert(this.#due.size <= dueKept, "due checkpoints are bounded");
-    assert(this.#last.index >= this.state.commit.index, "a batch is taken before it is executed");
+    assert(this.#due.size <= dueMax, "due checkpoints are bounded");
+    assert(
+      this.#last.index >= this.state.commit.index,
+      "a batch is accepted before it is executed",
+    );
   }
 
   get state(): MirrorState {
     return this.#executor.state;
   }
 
-  /** Tells the machine that the store has all `state` effects of the last steps. */
+  /** Tells the state machine that the store has all `state` effects of the last steps. */
   stateWritten(): void {
     this.#executor.written();
   }
@@ -94,12 +98,12 @@ export class FollowerHost {
     return this.#until !== undefined && (this.#certified?.due.size ?? 0) >= this.#until.size;
   }
 
-  /** Whether there are further batches for certain: those before `until`. */
+  /** Whether further batches are known to exist: those up to `until`. */
   get isBehind(): boolean {
     return this.#until !== undefined && this.#last.index < this.#until.commit.index;
   }
 
-  /** The last batch taken: the next range starts after it. */
+  /** The last accepted batch: the next range starts after it. */
   get lastCommit(): BatchPoint {
     return this.#last;
   }
@@ -109,22 +113,24 @@ export class FollowerHost {
     return Number.MAX_SAFE_INTEGER;
   }
 
-  /** Takes one input. If this host diverged from what a quorum certified, the step consists of a `violation` alone. */
+  /**
+   * Handles one input. If this host diverged from what a quorum certified, the step consists of a `violation` alone.
+   */
   step(input: FollowerInput): FollowerStep {
-    this.#made = new StepBuilder();
-    const effects = this.#take(input);
+    this.#step = new StepBuilder();
+    const effects = this.#dispatch(input);
     const violation = effects.find(({ type }) => type === "violation");
     if (violation !== undefined) return { records: [], effects: [violation] };
     this.#assertInvariants();
-    return { records: this.#made.records, effects };
+    return { records: this.#step.records, effects };
   }
 
-  #take(input: FollowerInput): readonly FollowerEffect[] {
+  #dispatch(input: FollowerInput): readonly FollowerEffect[] {
     switch (input.type) {
       case "start":
         return this.#start();
       case "news":
-        return this.#onNews(input);
+        return this.#onCommits(input);
       case "batches":
         return this.#run(this.#executor.acceptAgain(input.batches));
       case "changes-here":
@@ -139,39 +145,42 @@ export class FollowerHost {
     for (const batch of this.#replayed) {
       effects.push(...this.#run(this.#executor.accept(batch)));
     }
-    const taken = this.state.commit.index + this.backlog;
-    assert(this.#executor.isOver || taken === this.#last.index, "the log is replayed to its end");
+    const acceptedIndex = this.state.commit.index + this.backlog;
+    assert(
+      this.#executor.isOver || acceptedIndex === this.#last.index,
+      "the log is replayed to its end",
+    );
     // The host may have come this far before it knew that it stops following here.
     const isAtEnd = this.#until !== undefined && this.#last.index >= this.#until.commit.index;
     return isAtEnd ? [...effects, ...this.#compareEnd()] : effects;
   }
 
-  #onNews({ source, range, note }: Extract<FollowerInput, { type: "news" }>): FollowerEffect[] {
-    const taken = this.#onRange(range);
-    if (!taken.ok) return [{ type: "news-taken", source, fault: taken.error }];
-    const noted = note === undefined ? ok([]) : this.#onCheckpoint(note);
-    const effects = [...taken.value, ...(noted.ok ? noted.value : [])];
-    const fault = noted.ok || this.#isOfEpochBefore(note) ? undefined : noted.error;
+  #onCommits({ source, range, note }: Extract<FollowerInput, { type: "news" }>): FollowerEffect[] {
+    const accepted = this.#onRange(range);
+    if (!accepted.ok) return [{ type: "news-taken", source, fault: accepted.error }];
+    const compared = note === undefined ? ok([]) : this.#onCheckpoint(note);
+    const effects = [...accepted.value, ...(compared.ok ? compared.value : [])];
+    const fault = compared.ok || this.#isFromPreviousEpoch(note) ? undefined : compared.error;
     if (fault?.code === "STATE_DIVERGED")
       return [{ type: "violation", detail: `${source}: ${fault.detail}` }];
     return [...effects, { type: "news-taken", source, fault }];
   }
 
   /** Until a new committee has certified something, honest sources offer the last checkpoint of the one before. */
-  #isOfEpochBefore(note: string | undefined): boolean {
-    const before = this.#network.parent?.network;
-    if (note === undefined || before === undefined) return false;
-    return verifyNote(note, { ...before, verifier: this.#verifier }).ok;
+  #isFromPreviousEpoch(note: string | undefined): boolean {
+    const previous = this.#network.parent?.network;
+    if (note === undefined || previous === undefined) return false;
+    return verifyNote(note, { ...previous, verifier: this.#verifier }).ok;
   }
 
   /** Compares the checkpoint at which this host stops following. It is verified: only a divergence can fail. */
   #compareEnd(): readonly FollowerEffect[] {
-    const noted = this.#until === undefined ? ok([]) : this.#onCheckpoint(this.#until.note);
-    if (noted.ok) return noted.value;
-    return [{ type: "violation", detail: `at the last checkpoint: ${noted.error.detail}` }];
+    const compared = this.#until === undefined ? ok([]) : this.#onCheckpoint(this.#until.note);
+    if (compared.ok) return compared.value;
+    return [{ type: "violation", detail: `at the last checkpoint: ${compared.error.detail}` }];
   }
 
-  /** Takes batches from an untrusted source. Faults blame the source: those of {@link Protocol.verifyRange}. */
+  /** Accepts batches from an untrusted source. Faults blame the source: those of {@link Protocol.verifyRange}. */
   #onRange(range: BatchRange): Result<readonly FollowerEffect[]> {
     const end = this.#until?.commit;
     const verified = this.#network.consensus.verifyRange(range, this.#last, {
@@ -181,7 +190,7 @@ export class FollowerHost {
     if (!verified.ok) return verified;
     const effects: FollowerEffect[] = [];
     const { batches, certificate } = verified.value;
-    for (const one of batches) effects.push(...this.#execute(one));
+    for (const batch of batches) effects.push(...this.#execute(batch));
     if (this.#until !== undefined && batches.length > 0 && this.#last.index === end?.index) {
       return ok([...effects, ...this.#compareEnd()]);
     }
@@ -196,13 +205,13 @@ export class FollowerHost {
     const completing = records.at(-1)?.batch;
     assert(completing?.index === batch.index, "the last record completes the batch");
     this.#last = { index: batch.index, digest: batch.digest };
-    for (const record of records) this.#made.records.push({ type: "log", record });
+    for (const record of records) this.#step.records.push({ type: "log", record });
     return this.#run(this.#executor.accept(batch));
   }
 
   /**
-   * Takes a checkpoint note from an untrusted source. Faults: those of {@link verifyNote}; STATE_DIVERGED if a quorum
-   * cosigned another root than this host computed. Then this program is wrong, or more than f writers lie.
+   * Handles a checkpoint note from an untrusted source. Faults: those of {@link verifyNote}; STATE_DIVERGED if a quorum
+   * cosigned a root other than this host's. Then this program has a bug, or more than f writers are Byzantine.
    */
   #onCheckpoint(note: string): Result<readonly FollowerEffect[]> {
     const { origin, epoch, cosigners, quorum } = this.#network;
@@ -215,13 +224,13 @@ export class FollowerHost {
     });
     if (!verified.ok) return verified;
     const { size } = verified.value.checkpoint;
-    if (size === this.#certified?.due.size) return this.#renewed(verified.value);
-    this.#await(verified.value);
+    if (size === this.#certified?.due.size) return this.#renewLease(verified.value);
+    this.#addWaiting(verified.value);
     return this.#compare();
   }
 
   /** Keeps the nearest certified checkpoint until execution reaches it, and the newest one (pitfall 37f). */
-  #await(certified: CertifiedCheckpoint): void {
+  #addWaiting(certified: CertifiedCheckpoint): void {
     const { size } = certified.checkpoint;
     const { waiting } = this;
     const newest = waiting?.size ?? this.#certified?.due.size ?? 0;
@@ -242,7 +251,11 @@ export class FollowerHost {
   }
 
   /** Extends the freshness lease, if a quorum cosigned the newest certified checkpoint again. */
-  #renewed({ checkpoint, leaseS, note }: CertifiedCheckpoint): Result<readonly FollowerEffect[]> {
+  #renewLease({
+    checkpoint,
+    leaseS,
+    note,
+  }: CertifiedCheckpoint): Result<readonly FollowerEffect[]> {
     const certified = this.#certified;
     if (certified === undefined || leaseS <= certified.leaseS) return ok([]);
     const { due } = certified;
@@ -274,16 +287,16 @@ export class FollowerHost {
     const due = this.#due.get(size);
     if (due === undefined) {
       // A log that differs has other sizes too, so this host may have had no checkpoint here.
-      const isOfThisEpoch = size > (this.#network.parent?.at.size ?? 0);
-      return isOfThisEpoch && !this.#executor.hasComputed(checkpoint) ? diverged(size) : ok([]);
+      const isInThisEpoch = size > (this.#network.parent?.at.size ?? 0);
+      return isInThisEpoch && !this.#executor.hasComputed(checkpoint) ? diverged(size) : ok([]);
     }
     assert(size > (this.#certified?.due.size ?? 0), "certified checkpoints only grow");
     if (!equalBytes(due.root, root)) return diverged(size);
     this.#certified = { due, leaseS };
-    for (const known of this.#due.keys()) if (known <= size) this.#due.delete(known);
+    for (const dueSize of this.#due.keys()) if (dueSize <= size) this.#due.delete(dueSize);
     const state = this.#executor.takeDueState(size);
-    const kept = state === undefined ? [] : [certifiedWrites(state, note)];
-    return ok([...kept, { type: "certified", due, note }]);
+    const writes = state === undefined ? [] : [certifiedWrites(state, note)];
+    return ok([...writes, { type: "certified", due, note }]);
   }
 
   #run(executed: readonly ExecutorEffect[]): readonly FollowerEffect[] {
@@ -299,10 +312,10 @@ export class FollowerHost {
     return effects;
   }
 
-  /** Evicts the oldest due checkpoints beyond {@link dueKept}. */
+  /** Evicts the oldest due checkpoints beyond {@link dueMax}. */
   #evictDue(): void {
     for (const size of this.#due.keys()) {
-      if (this.#due.size <= dueKept) return;
+      if (this.#due.size <= dueMax) return;
       this.#due.delete(size);
     }
   }

@@ -29,7 +29,7 @@ import {
   type SnapshotEntry,
 } from "../mirror/index.ts";
 
-/** What a listener continues from. */
+/** The saved position from which a listener resumes. */
 export interface Position {
   readonly group: Digest;
   readonly epoch: number;
@@ -40,12 +40,14 @@ export interface Position {
   readonly entries: readonly SnapshotEntry[];
 }
 
-/** Encodes what a listener continues from: some hundred bytes, and about fifty for each client that is remembered. */
+/** Encodes a position: a few hundred bytes, and about fifty for each client that is remembered. */
 export function encodePosition(position: Position): Uint8Array {
   const { group, epoch, next, state, clients, entries } = position;
   assert(clients.length <= limits.appendersMax, "hosts remember no more clients");
-  const numbers = clients.map(({ client, turn, sinceMs, numbers: of }) => [
-    ...[fromHex(client), turn, runsOf(of)],
+  const numbers = clients.map(({ client, turn, sinceMs, numbers: sequenceNumbers }) => [
+    fromHex(client),
+    turn,
+    toRuns(sequenceNumbers),
     ...(sinceMs === 0 ? [] : [sinceMs]),
   ]);
   const body = encode([1, fromHex(group), epoch, next, encodeState(state), numbers, entries]);
@@ -54,22 +56,24 @@ export function encodePosition(position: Position): Uint8Array {
 
 /** Reads {@link encodePosition}. Faults: MALFORMED_*, NOT_CANONICAL. */
 export function readPosition(encoded: Uint8Array): Result<Position> {
-  const body = encoded[0] === listOfThree ? read(encoded, checkedShape, "position") : ok(encoded);
+  const body =
+    encoded[0] === cborArrayOfThree ? read(encoded, checkedShape, "position") : ok(encoded);
   return body.ok ? read(body.value, positionShape, "position", positionItemsMax) : body;
 }
 
 /** First byte of version 2, which is version 1 with its digest: a damaged position could make a reader skip messages. */
-const listOfThree = 0x83;
+const cborArrayOfThree = 0x83;
 
 const checkedShape: Shape<Uint8Array> = (value, what) => {
-  const [version, body, sum] = fields(3)(value, what);
+  const [version, body, checksum] = fields(3)(value, what);
   require(version === 2, `${what} is of version 2`);
-  require(body instanceof Uint8Array && sha256(body) === digest(sum, what), `${what} is undamaged`);
+  require(body instanceof Uint8Array &&
+    sha256(body) === digest(checksum, what), `${what} is undamaged`);
   return body;
 };
 
-/** Consecutive numbers as pairs of the first one and their count: most clients count up. */
-function runsOf(numbers: readonly number[]): number[][] {
+/** Run-length encodes numbers as pairs of first number and count. Most clients number their records consecutively. */
+function toRuns(numbers: readonly number[]): number[][] {
   const runs: [number, number][] = [];
   for (const number of numbers) {
     const last = runs.at(-1);

@@ -55,8 +55,8 @@ export interface HeardMessages {
 }
 
 /**
- * Messages that decide which client records repeat earlier ones, and where an epoch ends. All others change trees and
- * opinions only, which a listener does not have. Bound: constant: nine kinds.
+ * Messages that decide which client records are duplicates, and where an epoch ends. All others change only trees and
+ * opinions, which a listener does not have. Bound: constant.
  */
 const executedKinds: ReadonlySet<number> = new Set([
   messageKinds.append,
@@ -70,31 +70,31 @@ const executedKinds: ReadonlySet<number> = new Set([
   messageKinds.pardon,
 ]);
 
-/** Stands for a segment of other messages: one that orders anything can end an epoch, an empty one cannot. */
+/** Replaces a segment of other messages. A batch that orders anything can end an epoch, and an empty one cannot. */
 const ignoredMessage = { kind: 255, bytes: new Uint8Array(0) } as const;
 
-/** Kinds of entries of which execution only asks whether they exist. Bound: constant: three kinds. */
-const marks: ReadonlySet<string> = new Set([
+/** Key spaces in which execution only checks whether an entry exists. Bound: constant. */
+const existenceSpaces: ReadonlySet<string> = new Set([
   keySpaces.evidence,
   keySpaces.offence,
   keySpaces.update,
 ]);
-/** Kinds of entries whose values it reads. Bound: constant: three kinds. */
-const values: ReadonlySet<string> = new Set([
+/** Key spaces whose values execution reads. Bound: constant. */
+const valueSpaces: ReadonlySet<string> = new Set([
   keySpaces.conviction,
   keySpaces.readerProof,
   keySpaces.appender,
 ]);
-const nothing = new Uint8Array(0);
+const emptyValue = new Uint8Array(0);
 
-/** The kinds of entries that a listener needs, by the first letter of their keys. Bound: constant: six kinds. */
-const heardSpaces: ReadonlySet<string> = new Set([...marks, ...values]);
+/** The key spaces that a listener needs, by the first letter of their keys. Bound: constant. */
+const neededSpaces: ReadonlySet<string> = new Set([...existenceSpaces, ...valueSpaces]);
 
-/** The kind of an entry in a snapshot, and whether a {@link Listener} needs some of that kind. */
+/** The key space of a snapshot entry, and whether a {@link Listener} needs any entries of that space. */
 export function spaceOf(key: string): { readonly space: string; readonly isHeard: boolean } {
   const space = key.charAt(1) === "/" ? key.charAt(0) : "";
-  // The slices of the state itself have no kind.
-  return { space, isHeard: space === "" || heardSpaces.has(space) };
+  // The slices of the state itself have no key space.
+  return { space, isHeard: space === "" || neededSpaces.has(space) };
 }
 
 /** Whether a {@link Listener} needs this entry of a snapshot. */
@@ -104,9 +104,9 @@ export function isHeard([key, value]: SnapshotEntry, group: Digest): boolean {
 }
 
 /**
- * Numbers the messages of certified batches as hosts do. It runs the replicated state machine on those ordered messages
- * that decide which records of clients are repetitions, and where an epoch ends: what a committee orders beyond its
- * last batch is certified too, and void.
+ * Numbers the messages of certified batches as hosts do. It runs the replicated state machine only on the ordered
+ * messages that decide which client records are duplicates, and where an epoch ends. The end matters because batches
+ * that a committee orders after it are certified too, but void.
  */
 export class Listener {
   readonly #verifier: Verifier;
@@ -115,11 +115,11 @@ export class Listener {
   #state: MirrorState;
   /** The state before the last batch, and what the batch wrote. They are merged once all of its messages were read. */
   #before: MirrorState;
-  /** Bound: one batch: what it wrote. */
+  /** Bound: the writes of one batch. */
   #writes: Writes = new Map();
   /**
-   * Bound: `appendersMax` clients with up to 64 numbers each, as hosts have them, and what the order knows of convicted
-   * hosts and administrators' decisions.
+   * Bound: `appendersMax` clients with up to 64 sequence numbers each, as on hosts, and the entries for convicted hosts
+   * and administrators' decisions.
    */
   readonly #entries = new Map<string, Uint8Array>();
 
@@ -131,26 +131,26 @@ export class Listener {
     this.#before = this.#state;
   }
 
-  /** Starts before the first batch of all. */
+  /** Starts before the network's first batch. */
   static atGenesis(network: Network, verifier: Verifier): Listener {
     const first = defined(lineageOf(network)[0], "the network of the genesis");
     return new Listener(first, verifier, initialState(first));
   }
 
   /**
-   * Starts with an epoch. `state` and `entries` are from the certified snapshot with which it begins: the encoded state,
-   * and the entries that {@link isHeard}. Faults: MALFORMED_*, and those of {@link enter}.
+   * Starts at the beginning of an epoch. `state` and `entries` are from its certified snapshot: the encoded state, and
+   * the entries that pass {@link isListenerEntry}. Faults: MALFORMED_*, and those of {@link enter}.
    */
   static atEpoch(
     network: Network,
     verifier: Verifier,
-    from: { readonly state: Uint8Array; readonly entries: Iterable<SnapshotEntry> },
+    snapshot: { readonly state: Uint8Array; readonly entries: Iterable<SnapshotEntry> },
   ): Result<Listener> {
     const before = defined(network.parent, "an epoch with a snapshot follows another one").network;
-    const state = decodeState(from.state);
+    const state = decodeState(snapshot.state);
     if (!state.ok) return state;
     const listener = new Listener(before, verifier, state.value);
-    for (const [key, value] of from.entries) listener.#put(key, value);
+    for (const [key, value] of snapshot.entries) listener.#put(key, value);
     const entered = listener.enter(network);
     return entered.ok ? ok(listener) : entered;
   }
@@ -160,7 +160,7 @@ export class Listener {
     return readPosition(position);
   }
 
-  /** Continues at an encoded position, in the network of its epoch. Faults: as {@link placeOf}. */
+  /** Resumes at an encoded position, in the network of its epoch. Faults: as {@link decodePosition}. */
   static restored(network: Network, verifier: Verifier, position: Uint8Array): Result<Listener> {
     const saved = readPosition(position);
     if (!saved.ok) return saved;
@@ -178,7 +178,7 @@ export class Listener {
     return this.#network;
   }
 
-  /** The last batch that was taken. */
+  /** The last accepted batch. */
   get last(): BatchPoint {
     return this.#state.commit;
   }
@@ -199,9 +199,9 @@ export class Listener {
   }
 
   /**
-   * Takes the next batch, which must be certified. Returns its messages in their order, without repeated ones. `skips`
-   * are the certified ones of this batch. Throws EXECUTION_FAILED, without taking the batch, if anything else throws: a
-   * listener compares no roots, so it would not notice that the hosts did not skip that.
+   * Accepts the next batch, which must be certified. Returns its messages in order, without duplicates. `skips` are the
+   * certified skips of this batch. If anything else throws, this throws EXECUTION_FAILED and does not accept the batch:
+   * a listener compares no roots, so it would not notice if it skipped a message that the hosts executed.
    */
   take(batch: AcceptedBatch, skips: readonly SkipLeaf[] = []): readonly HeardMessages[] {
     assert(batch.index === this.last.index + 1, "a listener leaves out no batch");
@@ -219,7 +219,7 @@ export class Listener {
         );
     this.#state = listenerState(state);
     this.#writes = writes;
-    const heard: HeardMessages[] = batch.payloads.flatMap(({ segments }) =>
+    const delivered: HeardMessages[] = batch.payloads.flatMap(({ segments }) =>
       segments
         .filter(({ kind }) => kind === messageKinds.application)
         .map((segment) => ({ segment, client: undefined })),
@@ -229,11 +229,11 @@ export class Listener {
       const record = appends[nth]?.isNew === true ? appendOf(wire) : undefined;
       if (record === undefined) continue;
       const { client, lengths, data } = record;
-      heard.push({ client, segment: { kind: messageKinds.application, lengths, data } });
+      delivered.push({ client, segment: { kind: messageKinds.application, lengths, data } });
     }
-    const count = heard.reduce((sum, { segment }) => sum + messageCount(segment), 0);
+    const count = delivered.reduce((sum, { segment }) => sum + messageCount(segment), 0);
     assert(this.next === this.#before.messages + count, "every counted message is returned");
-    return heard;
+    return delivered;
   }
 
   #execute(batch: OrderedBatch, skips: readonly SkipLeaf[]): Executed {
@@ -250,7 +250,7 @@ export class Listener {
     }
   }
 
-  /** Takes back the last batch, so that it can be read again. */
+  /** Rolls back the last batch, so that it can be read again. */
   undo(): void {
     assert(this.#before.commit.index <= this.last.index, "a batch follows the state before it");
     this.#state = this.#before;
@@ -265,43 +265,44 @@ export class Listener {
 
   #put(key: string, value: Uint8Array | undefined): void {
     const { space } = spaceOf(key);
-    if (!heardSpaces.has(space)) return;
+    if (!neededSpaces.has(space)) return;
     if (space === keySpaces.appender) this.#moveSlot(key, value);
     if (value === undefined) this.#entries.delete(key);
-    else this.#entries.set(key, marks.has(space) ? nothing : value);
+    else this.#entries.set(key, existenceSpaces.has(space) ? emptyValue : value);
   }
 
   /**
-   * Keeps the slot of a client's last turn, and no others: execution looks at a slot only to find a client that has had
-   * no turn since.
+   * Keeps only the ring slot of a client's latest append (its `turn`). Execution reads a slot only to find a client
+   * that has not appended since.
    */
   #moveSlot(key: string, value: Uint8Array | undefined): void {
     const client = PublicKey(key.slice(2));
     const before = numbersIn(this.#entries.get(key));
-    const now = numbersIn(value);
+    const after = numbersIn(value);
     const slotOf = ({ turn }: ClientNumbers): string =>
       stateKeys.appenderTurn(turn % limits.appendersMax);
-    if (now !== undefined) this.#entries.set(slotOf(now), fromHex(client));
-    if (before === undefined || now === undefined || slotOf(before) === slotOf(now)) return;
+    if (after !== undefined) this.#entries.set(slotOf(after), fromHex(client));
+    if (before === undefined || after === undefined || slotOf(before) === slotOf(after)) return;
     this.#entries.delete(slotOf(before));
   }
 
   /**
-   * Fault: REFOUNDED if the committee was lost on the way to this later network, and the network went on from a batch
-   * before the last one of this listener.
+   * Fault: REFOUNDED if a committee was lost before this later network, and the network continued from a batch before
+   * this listener's last one.
    */
   stillValidIn(later: Network): Result<void> {
     const base = refoundingsOf(later).find(
       ({ epoch, commit }) => epoch > this.#network.epoch && commit.index < this.last.index,
     );
     if (base === undefined) return ok(undefined);
-    const detail = `the network lost its committee and goes on from batch ${base.commit.index}; messages after it are void, and this reader has seen some`;
+    const detail = `the network lost its committee and continues from batch ${base.commit.index}; messages after it are void, and this reader has seen some`;
     return fail("REFOUNDED", detail);
   }
 
   /**
-   * Goes on in the next epoch, or in a group that split off. Faults: REFOUNDED if the network goes on from an earlier
-   * batch, because its committee was lost; FORK if its committee closed the epoch at another batch than it ordered.
+   * Continues in the next epoch, or in a group that split off. Faults: REFOUNDED if the network continues from an
+   * earlier batch, because its committee was lost; FORK if its committee certified an end of the epoch that differs
+   * from the ordered one.
    */
   enter(network: Network): Result<void> {
     const { at, network: before } = defined(network.parent, "a later network has a parent");
@@ -311,32 +312,33 @@ export class Listener {
     const valid = this.stillValidIn(network);
     if (!valid.ok) return valid;
     const start = before.parent?.at.commit.index ?? 0;
-    const isThere =
+    const isAtEnd =
       at.commit.index === this.last.index &&
       (at.commit.digest === this.last.digest || at.commit.index === start);
-    if (!isThere || isEpoch !== this.isOver)
+    if (!isAtEnd || isEpoch !== this.isOver)
       return fail("FORK", "the committee certified another end of its epoch than it ordered");
     this.#merge();
     // The log of a listener lacks the leaves of trees. Only its size matters to what follows.
     const state = { ...this.#state, log: logOfSize(at.size) };
     if (!isEpoch) this.#forgetClients();
     const begin = at.refounded === undefined ? fractionState : refoundedState;
-    const begun = isEpoch ? successorState(state, network) : begin(state, network).state;
+    const initial = isEpoch ? successorState(state, network) : begin(state, network).state;
     this.#network = network;
     this.#config = mirrorConfigOf(network, this.#verifier);
-    this.#state = listenerState(begun);
+    this.#state = listenerState(initial);
     this.#before = this.#state;
     return ok(undefined);
   }
 
   /** After a split or a refounding all hosts begin without clients, and without proofs against readers. */
   #forgetClients(): void {
-    const gone: ReadonlySet<string> = new Set([
+    const dropped: ReadonlySet<string> = new Set([
       keySpaces.appender,
       keySpaces.appenderTurn,
       keySpaces.readerProof,
     ]);
-    for (const key of this.#entries.keys()) if (gone.has(key.charAt(0))) this.#entries.delete(key);
+    for (const key of this.#entries.keys())
+      if (dropped.has(key.charAt(0))) this.#entries.delete(key);
   }
 
   /** Encodes the position before message `next`, which is one of the last batch or follows it. */
@@ -357,9 +359,9 @@ export class Listener {
 }
 
 /**
- * The part of the state that a listener follows. Every field is named, without a spread, so that the compiler asks for a
+ * The part of the state that a listener follows. Every field is named, without a spread, so that the compiler forces a
  * decision about each new one. A field may be kept only if all messages that change it are in `executedKinds`, and all
- * store entries that execution reads for it are in `heardSpaces`.
+ * store entries that execution reads for it are in `neededSpaces`.
  */
 function listenerState(state: MirrorState): MirrorState {
   const { policy } = state;
@@ -399,21 +401,21 @@ function logOfSize(size: number): MirrorState["log"] {
   return { size, hashes };
 }
 
-function orderedBatch({ index, digest: name, tsMs, payloads }: AcceptedBatch): OrderedBatch {
-  const all = payloads.flatMap(({ author, segments }) =>
+function orderedBatch({ index, digest: batchDigest, tsMs, payloads }: AcceptedBatch): OrderedBatch {
+  const segments = payloads.flatMap(({ author, segments }) =>
     segments.map((segment) => ({ author, segment })),
   );
-  const applications = all
+  const applications = segments
     .filter(({ segment }) => segment.kind === messageKinds.application)
     .reduce((sum, { segment }) => sum + messageCount(segment), 0);
-  const others = all.filter(({ segment }) => segment.kind !== messageKinds.application);
+  const others = segments.filter(({ segment }) => segment.kind !== messageKinds.application);
   const messages = others.flatMap(({ author, segment }): OrderedMessage[] =>
     executedKinds.has(segment.kind)
       ? [...messagesOf(segment)].map((wire) => ({ author, kind: segment.kind, bytes: wire }))
       : [{ author, ...ignoredMessage }],
   );
   assert(others.length === 0 || messages.length > 0, "a batch that orders something is not empty");
-  return { index, digest: name, tsMs, applications, messages };
+  return { index, digest: batchDigest, tsMs, applications, messages };
 }
 
 /** Whether the record of an outcome is of an administrators' decision. Its repetition has no effect. */

@@ -19,18 +19,18 @@ export type HostMessage =
       readonly timeS: number;
       readonly signature: Uint8Array;
     }
-  /** Asks a writer whose blocks are late whether it is alive. */
+  /** Liveness probe to a writer whose blocks are late. */
   | { readonly type: "probe" }
-  /** The answer to a probe. */
+  /** The response to a probe. */
   | { readonly type: "probed" }
   /** A signed opinion that is not ordered yet. */
   | { readonly type: "opinion"; readonly wire: Uint8Array }
   /** A proof of misbehaviour. */
   | { readonly type: "evidence"; readonly wire: Uint8Array }
-  /** The sender's answer to a plan to split: the plan, whether it consents, and its signature once it joined. */
+  /** The sender's position on a split plan: the plan, whether it consents, and its signature once it joined. */
   | { readonly type: "split"; readonly wire: Uint8Array };
 
-/** Message types on the wire. The numbers left out belong to the consensus algorithm. */
+/** Message types on the wire. The missing numbers belong to the consensus algorithm. */
 const codes = {
   cosignature: 6,
   probe: 8,
@@ -74,7 +74,7 @@ export function encodeHostMessage(message: HostMessage): Uint8Array {
 }
 
 /** The shape of a message without fields. */
-function bare<T extends "probe" | "probed">(type: T): Shape<{ readonly type: T }> {
+function emptyMessageShape<T extends "probe" | "probed">(type: T): Shape<{ readonly type: T }> {
   return (value, what) => {
     messageFields(1)(value, what);
     return { type };
@@ -82,7 +82,7 @@ function bare<T extends "probe" | "probed">(type: T): Shape<{ readonly type: T }
 }
 
 /** The shape of a message with one field of bytes. */
-function carrying<T extends "opinion" | "evidence" | "split">(
+function wireMessageShape<T extends "opinion" | "evidence" | "split">(
   type: T,
 ): Shape<{ readonly type: T; readonly wire: Uint8Array }> {
   const wire = bytes(wireBytesMax[type]);
@@ -90,11 +90,11 @@ function carrying<T extends "opinion" | "evidence" | "split">(
 }
 
 const shapes: Readonly<Record<number, Shape<HostMessage>>> = {
-  [codes.probe]: bare("probe"),
-  [codes.probed]: bare("probed"),
-  [codes.opinion]: carrying("opinion"),
-  [codes.evidence]: carrying("evidence"),
-  [codes.split]: carrying("split"),
+  [codes.probe]: emptyMessageShape("probe"),
+  [codes.probed]: emptyMessageShape("probed"),
+  [codes.opinion]: wireMessageShape("opinion"),
+  [codes.evidence]: wireMessageShape("evidence"),
+  [codes.split]: wireMessageShape("split"),
   [codes.cosignature]: (value, what) => {
     const [, size, root, timeS, signature] = messageFields(5)(value, what);
     return {

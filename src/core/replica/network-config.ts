@@ -17,13 +17,13 @@ import { genesisState, type MirrorConfig, type MirrorState } from "../mirror/ind
 import { readStatement } from "../opinion/index.ts";
 import { groupsOf, readGroup } from "../split/index.ts";
 
-/** Returns what the mirror needs to know of a network. */
+/** Returns what the replicated application (`core/mirror`) needs to know of a network. */
 export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConfig {
   const misbehaviours = misbehavioursOf(network);
   const kinds = [...evidenceKinds(misbehaviours)];
-  const court = { network, verifier };
-  const codeOf = (kind: string): number => kinds.find(([, name]) => name === kind)?.[0] ?? -1;
-  const areDistinct = misbehaviours.every(({ kind }) => codeOf(kind) >= 0);
+  const context = { network, verifier };
+  const kindCode = (kind: string): number => kinds.find(([, name]) => name === kind)?.[0] ?? -1;
+  const areDistinct = misbehaviours.every(({ kind }) => kindCode(kind) >= 0);
   assert(areDistinct, "no two kinds of misbehaviour share a number");
   return {
     group: network.group,
@@ -34,10 +34,10 @@ export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConf
       idOf: evidenceId,
       statement: (wire) => readStatement(wire, network, verifier),
       judge: (wire, ordered) => {
-        const verdict = judgeOrdered(wire, { ...court, ordered });
-        return verdict.ok ? ok({ ...verdict.value, of: codeOf(verdict.value.kind) }) : verdict;
+        const verdict = judgeOrdered(wire, { ...context, ordered });
+        return verdict.ok ? ok({ ...verdict.value, of: kindCode(verdict.value.kind) }) : verdict;
       },
-      sibling: (wire) => siblingOf(wire, network, verifier),
+      sibling: (wire) => verifySibling(wire, network, verifier),
     },
     configuration: network.configuration,
     configurationOf: (epoch) => epochOf(network, epoch)?.configuration,
@@ -63,9 +63,9 @@ export function initialState(network: Network): MirrorState {
 }
 
 /** Returns the other group of the split that this network came from. Faults: those of {@link readGroup}, NO_SIBLING. */
-function siblingOf(wire: Uint8Array, network: Network, verifier: Verifier): Result<Digest> {
+function verifySibling(wire: Uint8Array, network: Network, verifier: Verifier): Result<Digest> {
   const { parent, group } = firstEpochOf(network);
-  if (parent === undefined) return fail("NO_SIBLING", "this network came from no split");
+  if (parent === undefined) return fail("NO_SIBLING", "this network did not come from a split");
   assert(parent.network.group !== group, "a split founds another group");
   const split = readGroup(wire, { network: parent.network, verifier });
   if (!split.ok) return split;

@@ -16,7 +16,7 @@ import {
   Watch,
 } from "../opinion/index.ts";
 
-/** This host's present opinion on another writer. The last statement that it signed may be older. */
+/** This host's current opinion on another writer. The last statement that it signed may be older. */
 export interface OpinionView {
   readonly about: Author;
   readonly opinion: Opinion;
@@ -30,7 +30,7 @@ export interface OpinionOptions {
   readonly hostSigner: Pick<Signer, "sign">;
   readonly verifier: Verifier;
   readonly detector: DetectorChoice;
-  /** Whether other hosts are told opinions at all. */
+  /** Whether this host publishes its opinions at all. */
   readonly isPublishing: boolean;
   /** The opinions ordered so far. */
   readonly matrix: OpinionMatrix;
@@ -38,48 +38,51 @@ export interface OpinionOptions {
 
 /** Shortest time between two statements about one writer, milliseconds. */
 const statementEveryMs = 1000;
-/** A detector's opinion is published once it has lasted this long, milliseconds: a hiccup is not worth a statement. */
+/**
+ * A detector's opinion is published once it has lasted this long, milliseconds, so that brief delays cause no
+ * statement.
+ */
 const settledMs = 2000;
-/** What is not ordered within this time is submitted again, milliseconds. */
+/** A statement that is not ordered within this time is submitted again, milliseconds. */
 const orderedWithinMs = 10_000;
-/** What is not ordered within this time is sent to peers directly, milliseconds. */
-const tellAfterMs = 2000;
+/** A statement that is not ordered within this time is sent to peers directly, milliseconds. */
+const sendDirectlyAfterMs = 2000;
 /** Interval at which peers are sent opinions directly while ordering stalls, milliseconds. */
-const stalledTellEveryMs = 5000;
+const stalledSendEveryMs = 5000;
 
 /** Statements that were submitted together. */
-interface Open {
+interface OpenSubmission {
   /** Serials of those that are not ordered yet. */
   readonly serials: Set<number>;
   readonly sinceMs: number;
   readonly signed: readonly SignedStatement[];
   /** Whether they were sent to peers directly. */
-  isTold: boolean;
+  isSentDirectly: boolean;
 }
 
-/** This host's opinions on the other writers, the statements it makes of them, and the statements peers sent it. */
+/**
+ * This host's opinions on the other writers, the statements that it signs of them, and the statements that peers sent
+ * it.
+ */
 export class Opinions {
   readonly #options: OpinionOptions;
-  /** Bound: the other writers; constant. */
+  /** Bound: one per other writer. */
   readonly #others: readonly Author[];
   readonly watch: Watch;
   /**
    * Newest statements that peers sent directly, by {@link matrixKey}. Nothing newer is known while ordering stalls.
    * Bound: one statement per pair of writers; a newer one replaces it.
    */
-  readonly #told = new Map<string, SignedStatement>();
+  readonly #received = new Map<string, SignedStatement>();
   /** Writer → the opinion on it that was submitted last, and when. Bound: one per writer. */
-  readonly #said = new Map<Author, { readonly opinion: Opinion; readonly atMs: number }>();
-  /** Writer → the present opinion on it, and since when. Bound: one per writer. */
-  readonly #thought = new Map<Author, { readonly opinion: Opinion; readonly atMs: number }>();
-  #open: Open | undefined;
+  readonly #submitted = new Map<Author, { readonly opinion: Opinion; readonly atMs: number }>();
+  /** Writer → the current opinion on it, and since when. Bound: one per writer. */
+  readonly #current = new Map<Author, { readonly opinion: Opinion; readonly atMs: number }>();
+  #open: OpenSubmission | undefined;
   #serial = 0;
-  #stalledToldMs = 0;
-  /**
-   * Writers that peers were told directly are not "ok", and were not told to be "ok" since. Bound: the writers; removed
-   * once they are "ok" again.
-   */
-  readonly #complained = new Set<Author>();
+  #stalledSentMs = 0;
+  /** Writers for which the last statement sent directly to peers was not "ok". Bound: one per writer. */
+  readonly #reportedNotOk = new Set<Author>();
 
   constructor(options: OpinionOptions, atMs: number) {
     const { network, author, detector } = options;
@@ -100,19 +103,19 @@ export class Opinions {
       "an open submission has a statement to be ordered",
     );
     assert((open?.serials.size ?? 0) <= others, "one submission has one statement on each");
-    assert(this.#said.size <= others, "statements are about other writers");
-    assert(this.#thought.size <= others, "opinions are about other writers");
-    assert(this.#complained.size <= others, "complaints are about other writers");
-    assert(this.#told.size <= others * (others + 1), "one statement of each pair is kept");
+    assert(this.#submitted.size <= others, "statements are about other writers");
+    assert(this.#current.size <= others, "opinions are about other writers");
+    assert(this.#reportedNotOk.size <= others, "reports are about other writers");
+    assert(this.#received.size <= others * (others + 1), "one statement of each pair is kept");
   }
 
   #remember({ about, opinion, serial }: Statement): void {
-    this.#said.set(about, { opinion, atMs: Number.NEGATIVE_INFINITY });
+    this.#submitted.set(about, { opinion, atMs: Number.NEGATIVE_INFINITY });
     this.#serial = Math.max(this.#serial, serial);
   }
 
   /**
-   * Present opinions on other writers, to be shown; none on those that have not answered since this host started.
+   * Current opinions on other writers, for display; none on those that have not responded since this host started.
    * `offsetMs` converts the detector's clock to POSIX time.
    */
   views(offsetMs: number): readonly OpinionView[] {
@@ -128,9 +131,11 @@ export class Opinions {
     };
   }
 
-  /** The newest statements that these writers sent directly. Leave out those that are gone: they may disagree now. */
-  toldBy(makers: ReadonlySet<Author>): readonly SignedStatement[] {
-    return [...this.#told.values()].filter(({ statement }) => makers.has(statement.by));
+  /**
+   * The newest statements that these writers sent directly. Omit unreachable writers: their opinions may have changed.
+   */
+  toldBy(authors: ReadonlySet<Author>): readonly SignedStatement[] {
+    return [...this.#received.values()].filter(({ statement }) => authors.has(statement.by));
   }
 
   /** The statements submitted last, if some are not ordered yet: a peer that connects should know them. */
@@ -138,26 +143,27 @@ export class Opinions {
     return this.#open?.signed ?? [];
   }
 
-  /** Present opinions on all other writers, signed: the grounds for a split. */
+  /** Current opinions on all other writers, signed: the justification for a split. */
   signedNow(nowMs: number, offsetMs: number): readonly SignedStatement[] {
     return this.#others.map((about) => this.#sign(about, nowMs, offsetMs));
   }
 
-  /** Takes a statement that a peer sent directly. Faults: those of {@link readStatement}. */
+  /** Handles a statement that a peer sent directly. Faults: those of {@link readStatement}. */
   hear(wire: Uint8Array): Result<void> {
     const read = readStatement(wire, this.#options.network, this.#options.verifier);
     if (!read.ok) return read;
     const { by, about, serial } = read.value.statement;
     const key = matrixKey(by, about);
-    if ((this.#told.get(key)?.statement.serial ?? -1) < serial) this.#told.set(key, read.value);
+    if ((this.#received.get(key)?.statement.serial ?? -1) < serial)
+      this.#received.set(key, read.value);
     this.#assertInvariants();
     return ok(undefined);
   }
 
-  /** Records since when the present opinion on a writer holds. */
+  /** Records since when the current opinion on a writer holds. */
   onChanged(about: Author, atMs: number): void {
     const opinion = this.watch.opinionOn(about);
-    if (this.#thought.get(about)?.opinion !== opinion) this.#thought.set(about, { opinion, atMs });
+    if (this.#current.get(about)?.opinion !== opinion) this.#current.set(about, { opinion, atMs });
     this.#assertInvariants();
   }
 
@@ -176,11 +182,11 @@ export class Opinions {
     const due = this.#others.filter((about) => atMs >= this.#dueOn(about));
     const signed = due.map((about) => this.#sign(about, nowMs, nowMs - atMs));
     for (const { statement } of signed)
-      this.#said.set(statement.about, { opinion: statement.opinion, atMs });
+      this.#submitted.set(statement.about, { opinion: statement.opinion, atMs });
     assert(signed.length > 0, "a submission has messages");
     const serials = new Set(signed.map(({ statement }) => statement.serial));
     assert(serials.size === signed.length, "each statement has a serial of its own");
-    this.#open = { serials, signed, sinceMs: atMs, isTold: false };
+    this.#open = { serials, signed, sinceMs: atMs, isSentDirectly: false };
     this.#assertInvariants();
     return segmentOf(
       messageKinds.opinion,
@@ -199,41 +205,42 @@ export class Opinions {
     return Math.max(due, openMs);
   }
 
-  /** When a statement on a writer may be submitted; infinite while the last one still says what this host thinks. */
+  /** When a statement on a writer may be submitted; infinite while the last one still matches the current opinion. */
   #dueOn(about: Author): number {
-    const said = this.#said.get(about);
-    if (this.watch.opinionOn(about) === (said?.opinion ?? "ok")) return Number.POSITIVE_INFINITY;
-    const againMs = (said?.atMs ?? Number.NEGATIVE_INFINITY) + statementEveryMs;
-    if (this.watch.reasonFor(about, 0).code === "operator") return againMs;
-    return Math.max(againMs, (this.#thought.get(about)?.atMs ?? againMs) + settledMs);
+    const submitted = this.#submitted.get(about);
+    if (this.watch.opinionOn(about) === (submitted?.opinion ?? "ok"))
+      return Number.POSITIVE_INFINITY;
+    const earliestMs = (submitted?.atMs ?? Number.NEGATIVE_INFINITY) + statementEveryMs;
+    if (this.watch.reasonFor(about, 0).code === "operator") return earliestMs;
+    return Math.max(earliestMs, (this.#current.get(about)?.atMs ?? earliestMs) + settledMs);
   }
 
   /**
    * Returns statements for peers, at intervals while ordering stalls: on all writers that are not "ok", and on those
-   * that became "ok" since. They are the grounds for a split.
+   * that became "ok" since. They are the justification for a split.
    */
   takeStalled(atMs: number, nowMs: number): readonly SignedStatement[] {
-    if (atMs < this.#stalledToldMs + stalledTellEveryMs) return [];
-    this.#stalledToldMs = atMs;
+    if (atMs < this.#stalledSentMs + stalledSendEveryMs) return [];
+    this.#stalledSentMs = atMs;
     const isOk = (about: Author): boolean => this.watch.opinionOn(about) === "ok";
-    const due = this.#others.filter((about) => !isOk(about) || this.#complained.has(about));
+    const due = this.#others.filter((about) => !isOk(about) || this.#reportedNotOk.has(about));
     for (const about of due) {
-      if (isOk(about)) this.#complained.delete(about);
-      else this.#complained.add(about);
+      if (isOk(about)) this.#reportedNotOk.delete(about);
+      else this.#reportedNotOk.add(about);
     }
-    assert(![...this.#complained].some(isOk), "a complaint is taken back once its reason is gone");
+    assert(![...this.#reportedNotOk].some(isOk), "a report is retracted once the writer is ok");
     return due.map((about) => this.#sign(about, nowMs, nowMs - atMs));
   }
 
   /** Returns the statements to send to peers directly, because they were not ordered in time. */
   takeUntold(atMs: number): readonly SignedStatement[] {
-    if (this.#open === undefined || this.#open.isTold) return [];
-    if (atMs < this.#open.sinceMs + tellAfterMs) return [];
-    this.#open.isTold = true;
+    if (this.#open === undefined || this.#open.isSentDirectly) return [];
+    if (atMs < this.#open.sinceMs + sendDirectlyAfterMs) return [];
+    this.#open.isSentDirectly = true;
     return this.#open.signed;
   }
 
-  /** Signs the present opinion on a writer. */
+  /** Signs the current opinion on a writer. */
   #sign(about: Author, nowMs: number, offsetMs: number): SignedStatement {
     const { network, author, hostSigner } = this.#options;
     assert(about !== author, "a host has no opinion on itself");
@@ -243,13 +250,13 @@ export class Opinions {
     return signStatement(network, statement, hostSigner);
   }
 
-  /** When to look again even if nothing is observed. */
+  /** When to poll again even if nothing is observed. */
   wakeAtMs(atMs: number): number {
-    const untoldMs =
-      this.#open === undefined || this.#open.isTold
+    const sendDirectlyMs =
+      this.#open === undefined || this.#open.isSentDirectly
         ? Number.POSITIVE_INFINITY
-        : this.#open.sinceMs + tellAfterMs;
+        : this.#open.sinceMs + sendDirectlyAfterMs;
     const watchMs = this.watch.wakeAtMs(atMs) ?? Number.POSITIVE_INFINITY;
-    return Math.min(watchMs, untoldMs, this.#dueMs(atMs));
+    return Math.min(watchMs, sendDirectlyMs, this.#dueMs(atMs));
   }
 }

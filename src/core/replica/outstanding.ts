@@ -3,22 +3,20 @@ import type { AcceptedBatch, Segment, Submission } from "../consensus/index.ts";
 
 /**
  * Submissions of this host that are not ordered yet. Those left over when an epoch ends are submitted again in the next
- * one. The consensus algorithm sees a ticket of this class: all submissions that nobody waits for share ticket 0.
+ * one. The consensus algorithm gets tickets from this class, because the submitters' own are not unique: all
+ * submissions that no caller waits for share ticket 0.
  */
 export class Outstanding {
-  /**
-   * Bound: own submissions that are not ordered: `pendingPayloadBytesMax`, and the blocks in flight; ordering removes
-   * them.
-   */
+  /** Bound: `pendingPayloadBytesMax`, plus the blocks in flight; ordering removes them. */
   readonly #open = new Map<number, { readonly ticket: number; readonly segment: Segment }>();
   #next = 1;
 
   /** Records a submission. Returns it with the ticket for the consensus algorithm. */
   take({ ticket, segment }: Submission): Submission {
-    const number = this.#next++;
-    this.#open.set(number, { ticket, segment });
+    const ownTicket = this.#next++;
+    this.#open.set(ownTicket, { ticket, segment });
     assert(this.#open.size < this.#next, "every submission has a ticket of its own");
-    return { ticket: number, segment };
+    return { ticket: ownTicket, segment };
   }
 
   /** Removes the submissions that a batch ordered. Returns the batch with the tickets of their submitters. */
@@ -30,14 +28,14 @@ export class Outstanding {
     assert(areComplete, "an own payload has a ticket for each segment");
     const payloads = batch.payloads.map((payload) => ({
       ...payload,
-      tickets: payload.tickets.map((number) => (number === 0 ? 0 : this.#settle(number))),
+      tickets: payload.tickets.map((ownTicket) => (ownTicket === 0 ? 0 : this.#settle(ownTicket))),
     }));
     return { ...batch, payloads };
   }
 
-  #settle(number: number): number {
-    const { ticket } = defined(this.#open.get(number), "the submission of a ticket");
-    this.#open.delete(number);
+  #settle(ownTicket: number): number {
+    const { ticket } = defined(this.#open.get(ownTicket), "the submission of a ticket");
+    this.#open.delete(ownTicket);
     return ticket;
   }
 

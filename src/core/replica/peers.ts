@@ -4,16 +4,16 @@ import { Allowance, type Author, assert, type LinkName, limits } from "../base/i
 export interface Peer {
   readonly author: Author;
   readonly link: LinkName;
-  /** Whether it has greeted this host. If so, it receives broadcasts. */
+  /** Whether it has completed the handshake. If so, it receives broadcasts. */
   greeted: boolean;
 }
 
 /** Time after which one fault is forgiven, milliseconds. */
 const forgivenMs = 5000;
 
-/** The linked writers, whether each has greeted this host, and how many faults it committed. */
+/** The linked writers, whether each has completed the handshake, and how many faults it committed. */
 export class Peers {
-  /** Bound: one per writer; a lost link or too many faults removes it. */
+  /** Bound: one per writer; a lost link or too many faults remove it. */
   readonly #peers = new Map<Author, Peer>();
   /** Counted for the author, not for its link: a reconnect clears nothing. */
   readonly #faults = new Allowance<Author>({ everyMs: forgivenMs, atOnce: limits.peerFaultsMax });
@@ -43,12 +43,12 @@ export class Peers {
   }
 
   /**
-   * Counts a fault. Returns true if it is grave or one too many: the peer is then removed, and its frames that are still
-   * queued are ignored.
+   * Counts a fault. Returns true if it is severe or exceeds the limit: the peer is then removed, and its queued frames
+   * are ignored.
    */
-  countFault({ author }: Peer, isGrave: boolean, nowMs: number): boolean {
+  countFault({ author }: Peer, isSevere: boolean, nowMs: number): boolean {
     assert(this.#peers.has(author), "faults are counted while there is a link");
-    if (this.#faults.take(author, nowMs) && !isGrave) return false;
+    if (this.#faults.take(author, nowMs) && !isSevere) return false;
     this.#peers.delete(author);
     return true;
   }

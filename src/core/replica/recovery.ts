@@ -9,9 +9,9 @@ import type { DueRecord, MirrorState } from "../mirror/index.ts";
 import type { CosignGuard } from "./cosigning.ts";
 import type { CertifiedPoint, JoinRecord } from "./splitting.ts";
 
-/** Content of the guard file: the last things this host signed, durable before they left it (`dag.md` §2, §12). */
+/** Content of the guard file, the last-signed record. It is durable before a signature is sent (`dag.md` §2, §12). */
 export interface Guard {
-  /** The highest place, a round or a sequence number, at which it signed for the consensus algorithm. */
+  /** The highest position, a round or a sequence number, at which the host signed for the consensus algorithm. */
   readonly place: number;
   readonly checkpoint: CosignGuard;
   /** The split in which this host joined another group, if any. */
@@ -32,19 +32,19 @@ export interface HostRecovery {
   readonly maySign: boolean;
 }
 
-/** Returns the batches of the log that the state has not executed yet. */
+/** Returns the batches of the write-ahead log that the state has not executed yet. */
 export function batchesToReplay(
   { records, state }: Pick<HostRecovery, "records" | "state">,
   protocol: Protocol,
 ): AcceptedBatch[] {
-  const named = new Map<string, LogRecord>();
+  const byName = new Map<string, LogRecord>();
   const batches: AcceptedBatch[] = [];
   for (const record of records) {
-    if (record.name !== undefined) named.set(recordKey(record.name), record);
+    if (record.name !== undefined) byName.set(recordKey(record.name), record);
     const { batch } = record;
     if (batch === undefined || batch.index <= state.commit.index) continue;
     const parts = batch.parts.map((name) =>
-      defined(named.get(recordKey(name)), "a part logged before its batch"),
+      defined(byName.get(recordKey(name)), "a part logged before its batch"),
     );
     const next = (batches.at(-1)?.index ?? state.commit.index) + 1;
     assert(batch.index === next, "the log has every batch that the state lacks");

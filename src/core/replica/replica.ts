@@ -11,7 +11,7 @@ import { mirrorConfigOf } from "./network-config.ts";
 import { batchesToReplay, type HostRecovery } from "./recovery.ts";
 import { type CertifiedPoint, certifiedPointOf } from "./splitting.ts";
 
-/** An effect for the host, a record for the guard, or something to tell the other writers. */
+/** An effect for the host, a record for the guard, or a cosignature or contradiction to send to the other writers. */
 export type ReplicaEffect =
   | WriterEffect
   | Extract<HostRecord, { type: "guard-checkpoint" }>
@@ -70,17 +70,17 @@ export class Replica {
     return this.#certified;
   }
 
-  /** Stops cosigning for good: the host joined a group that splits off. */
+  /** Stops cosigning permanently: the host joined a group that splits off. */
   leave(): void {
     this.#cosigning.leave();
   }
 
-  /** Takes a certified checkpoint from elsewhere. It counts only if this host computed the same root itself. */
+  /** Handles a certified checkpoint from another source. It counts only if this host computed the same root itself. */
   onNote(note: string): ReplicaEffect[] {
     return this.#fromCosigning(this.#cosigning.onNote(note));
   }
 
-  /** Cosigns the newest certified checkpoint again if its renewal is due. Asks to be woken for the next renewal. */
+  /** Cosigns the newest certified checkpoint again if its renewal is due. Sets a timer for the next renewal. */
   renew(nowMs: number): ReplicaEffect[] {
     const effects = this.#fromCosigning(this.#cosigning.renew(nowMs));
     const atMs = this.#cosigning.renewAtMs;
@@ -92,7 +92,7 @@ export class Replica {
     this.#executor.written();
   }
 
-  /** Cosigns the last due checkpoint again, and executes the batches of the log that the state lacks. */
+  /** Cosigns the last due checkpoint again, and executes the batches of the write-ahead log that the state lacks. */
   start(nowMs: number): ReplicaEffect[] {
     const { due } = this.#recovery;
     assert(this.state === this.#recovery.state, "a replica starts before it executes anything");
@@ -103,8 +103,8 @@ export class Replica {
       effects.push(...this.accept(batch, nowMs));
     }
     const last = this.#recovery.state.commit.index + batches.length;
-    const taken = this.state.commit.index + this.backlog;
-    assert(this.#executor.isOver || taken === last, "the log is replayed to its end");
+    const acceptedIndex = this.state.commit.index + this.backlog;
+    assert(this.#executor.isOver || acceptedIndex === last, "the log is replayed to its end");
     return effects;
   }
 
@@ -112,7 +112,7 @@ export class Replica {
     return this.#fromExecutor(this.#executor.accept(batch), nowMs);
   }
 
-  /** Takes batches that execution had left in the log. */
+  /** Accepts deferred batches that were read back from the write-ahead log. */
   acceptAgain(batches: readonly AcceptedBatch[], nowMs: number): ReplicaEffect[] {
     return this.#fromExecutor(this.#executor.acceptAgain(batches), nowMs);
   }
@@ -157,13 +157,13 @@ export class Replica {
           effects.push(certifiedWrites(state, effect.note));
         }
       }
-      effects.push(replicaEffectOf(effect));
+      effects.push(toReplicaEffect(effect));
     }
     return effects;
   }
 }
 
-function replicaEffectOf(effect: CosignEffect): ReplicaEffect {
+function toReplicaEffect(effect: CosignEffect): ReplicaEffect {
   switch (effect.type) {
     case "guard-checkpoint":
     case "certified":

@@ -29,7 +29,7 @@ import {
 } from "../split/index.ts";
 import type { HostMessage } from "./messages.ts";
 
-/** The split in which this host joined a new group: one only, for ever. Durable before its signature leaves. */
+/** The split in which this host joined a new group. It joins only one, ever. Durable before its signature is sent. */
 export interface JoinRecord {
   /** The group that splits. */
   readonly group: Digest;
@@ -43,7 +43,7 @@ export interface JoinRecord {
 /** A certified checkpoint, and the state there. */
 export type CertifiedPoint = Pick<SplitParent, "size" | "root" | "height" | "commit" | "tsMs">;
 
-/** Returns the checkpoint at which a state stands. */
+/** Returns the checkpoint that corresponds to a state. */
 export function certifiedPointOf(state: MirrorState): CertifiedPoint {
   const { log, height, commit, tsMs } = state;
   return { size: log.size, root: rootOf(log), height, commit, tsMs };
@@ -64,13 +64,16 @@ function isSamePoint(a: CertifiedPoint, b: CertifiedPoint): boolean {
 }
 
 export type SplitEffect =
+  /** Broadcasts a message to all writers. */
   | { readonly type: "say"; readonly message: HostMessage }
+  /** Sends a message to one writer. */
   | { readonly type: "tell"; readonly peer: Author; readonly message: HostMessage }
   | { readonly type: "guard-split"; readonly record: JoinRecord }
   /** All members of a side have signed, which founds its group. */
   | { readonly type: "split"; readonly wire: Uint8Array; readonly isMine: boolean }
+  /** This host detected misbehaviour. */
   | { readonly type: "saw"; readonly evidence: Evidence }
-  /** A certified checkpoint from a plan. It may be news to this host. */
+  /** A certified checkpoint from a plan. It may be new to this host. */
   | { readonly type: "checkpoint"; readonly note: string };
 
 /** A plan to split, as operators see it. */
@@ -84,23 +87,23 @@ export interface PlanView {
 }
 
 /** A plan that this host has verified. */
-interface Known {
+interface PlanState {
   readonly plan: SplitPlan;
   readonly joining: Set<Author>;
   readonly signatures: Map<Author, Uint8Array>;
   readonly founded: Set<SideIndex>;
-  /** The peer that brought it first; `undefined` for this host's operator. */
+  /** The peer that sent it first; `undefined` for this host's operator. */
   readonly from: Author | undefined;
 }
 
-/** Plans remembered from each peer, and from the operator, so that nobody can crowd out the plans of others. */
+/** Plans remembered from each peer, and from the operator, so that no source can evict the plans of others. */
 const plansMax = 4;
-/** How often a peer may have an unknown plan verified, which takes many signature checks. */
-const verified = { everyMs: 1000, atOnce: plansMax };
+/** Rate limit for verifying a peer's unknown plans, each of which takes many signature checks. */
+const verificationRate = { everyMs: 1000, atOnce: plansMax };
 
 /**
- * Agrees on a split with the other writers (`dag.md` §15). Operators consent first, which binds nobody. Once all
- * members of a side have consented, each of them signs, once and for ever. All signatures together found the group.
+ * Agrees on a split with the other writers (`dag.md` §15). Operators consent first, which is not binding. Once all
+ * members of a side have consented, each of them signs, irrevocably. All their signatures found the group.
  */
 export class Splitting {
   readonly #network: Network;
@@ -108,13 +111,13 @@ export class Splitting {
   readonly #signer: Pick<Signer, "sign">;
   readonly #verifier: Verifier;
   /**
-   * Bound: `plansMax` (4) per peer and for the operator, each up to `splitPlanBytesMax`; the oldest without consent
-   * makes room.
+   * Bound: `plansMax` (4) per peer and for the operator, each up to `splitPlanBytesMax`; the oldest without consent is
+   * evicted.
    */
-  readonly #plans = new Map<Digest, Known>();
-  readonly #verified = new Allowance<Author>(verified);
+  readonly #plans = new Map<Digest, PlanState>();
+  readonly #verificationLimit = new Allowance<Author>(verificationRate);
   #joined: JoinRecord | undefined;
-  /** Bound: one call: the caller takes them. */
+  /** Bound: emptied by every call of `poll`. */
   #effects: SplitEffect[] = [];
 
   constructor(options: {
@@ -135,13 +138,13 @@ export class Splitting {
   /** Restores the signature that this host made before a restart. */
   #resume(wire: Uint8Array): void {
     const plan = this.learn(wire);
-    const known = plan.ok ? this.#plans.get(plan.value.id) : undefined;
+    const state = plan.ok ? this.#plans.get(plan.value.id) : undefined;
     const side = plan.ok ? sideOf(plan.value, this.#self) : undefined;
-    if (known === undefined || side === undefined) return;
-    // The file has no checksum. A plan that the disk has altered would be a second one with this host's signature.
-    if (known.plan.id !== this.#joined?.plan) return;
-    known.joining.add(this.#self);
-    known.signatures.set(this.#self, signJoin(known.plan, side, this.#signer));
+    if (state === undefined || side === undefined) return;
+    // The file has no checksum. Signing a corrupted plan would put this host's signature on a second one.
+    if (state.plan.id !== this.#joined?.plan) return;
+    state.joining.add(this.#self);
+    state.signatures.set(this.#self, signJoin(state.plan, side, this.#signer));
   }
 
   /** Whether this host has joined a new group. If so, it signs nothing of this one any more. */
@@ -160,7 +163,7 @@ export class Splitting {
 
   /**
    * Verifies and remembers a plan from the operator or a peer. A known plan costs no more than a hash. Faults: those of
-   * {@link readPlan}; TOO_MANY_PLANS if the peer just had another plan verified, or has no room for one more.
+   * {@link readPlan}; TOO_MANY_PLANS if the peer exceeds its rate limit, or the source has too many open plans.
    */
   learn(
     wire: Uint8Array,
@@ -168,12 +171,12 @@ export class Splitting {
   ): Result<SplitPlan> {
     const repeated = this.#plans.get(planId(wire));
     if (repeated !== undefined) return ok(repeated.plan);
-    if (from !== undefined && !this.#verified.take(from.peer, from.atMs))
+    if (from !== undefined && !this.#verificationLimit.take(from.peer, from.atMs))
       return fail("TOO_MANY_PLANS", "another plan from this peer was verified a moment ago");
     const read = readPlan(wire, { network: this.#network, verifier: this.#verifier });
     if (!read.ok) return read;
     const plan = read.value;
-    if (!this.#makeRoom(from?.peer))
+    if (!this.#reserveSlot(from?.peer))
       return fail("TOO_MANY_PLANS", `${plansMax} plans from this source are open already`);
     this.#plans.set(plan.id, {
       plan,
@@ -183,63 +186,63 @@ export class Splitting {
       from: from?.peer,
     });
     this.#effects.push({ type: "checkpoint", note: plan.parent.note });
-    const most = plansMax * (this.#network.writers.length + 1);
-    assert(this.#plans.size <= most, "each source has its share of plans");
+    const max = plansMax * (this.#network.writers.length + 1);
+    assert(this.#plans.size <= max, "each source has its share of plans");
     return ok(plan);
   }
 
   /**
-   * Returns whether a source has room for another plan, after dropping its oldest one without consent if need be. Plans
-   * with a consent stay: a peer passes on those of others too.
+   * Returns whether a source may add another plan, after evicting its oldest one without consent if necessary. Plans
+   * with a consent stay, because a peer also forwards the plans of others.
    */
-  #makeRoom(from: Author | undefined): boolean {
-    const fromThere = [...this.#plans.values()].filter((known) => known.from === from);
-    assert(fromThere.length <= plansMax, "no source has more plans than its share");
-    if (fromThere.length < plansMax) return true;
-    const idle = fromThere.find(({ joining, signatures }) => joining.size + signatures.size === 0);
+  #reserveSlot(from: Author | undefined): boolean {
+    const fromSource = [...this.#plans.values()].filter((state) => state.from === from);
+    assert(fromSource.length <= plansMax, "no source has more plans than its share");
+    if (fromSource.length < plansMax) return true;
+    const idle = fromSource.find(({ joining, signatures }) => joining.size + signatures.size === 0);
     if (idle !== undefined) this.#plans.delete(idle.plan.id);
     return idle !== undefined;
   }
 
   /** Returns why this host may not sign a plan; `undefined` if it may. */
   whyNot(id: Digest, certified: CertifiedPoint | undefined): string | undefined {
-    const known = this.#plans.get(id);
-    if (known === undefined) return "no such plan is known here";
-    const { plan } = known;
+    const state = this.#plans.get(id);
+    if (state === undefined) return "this host knows no such plan";
+    const { plan } = state;
     if (sideOf(plan, this.#self) === undefined) return "this host is in neither of its groups";
-    // Not even at a later checkpoint: it could be in both groups then.
+    // Not even at a later checkpoint: the host could then be in both groups.
     if (this.#joined !== undefined && this.#joined.plan !== id)
-      return "this host has joined another group, and a host joins one only";
-    if (certified === undefined) return "nothing is certified here yet";
+      return "this host has joined another group, and cannot join a second one";
+    if (certified === undefined) return "this host has no certified checkpoint yet";
     if (certified.size > plan.parent.size)
-      return `the plan begins at ${plan.parent.size} leaves, but ${certified.size} are certified here: propose anew`;
+      return `the plan begins at ${plan.parent.size} leaves, but ${certified.size} are certified on this host: propose a new plan`;
     if (certified.size < plan.parent.size)
-      return `the plan begins at ${plan.parent.size} leaves, but only ${certified.size} are certified here: wait until this host has caught up`;
+      return `the plan begins at ${plan.parent.size} leaves, but only ${certified.size} are certified on this host: wait until it has caught up`;
     return isSamePoint(certified, plan.parent)
       ? undefined
-      : "the state at that checkpoint is another one here: the plan is wrong, or this host is damaged";
+      : "this host has a different state at that checkpoint: the plan is wrong, or this host is damaged";
   }
 
-  /** Records the operator's consent, and tells the other writers. */
+  /** Records the operator's consent, and broadcasts it. */
   join(id: Digest): void {
-    const known = this.#plans.get(id);
-    if (known === undefined) return;
-    known.joining.add(this.#self);
-    this.#effects.push({ type: "say", message: this.#stateOf(known) });
+    const state = this.#plans.get(id);
+    if (state === undefined) return;
+    state.joining.add(this.#self);
+    this.#effects.push({ type: "say", message: this.#positionMessage(state) });
   }
 
   /**
-   * What a peer should know when it connects: this host's position on plans of its own operator, on plans that this
-   * host has consented to, and on plans that the peer had consented to, in case it has forgotten.
+   * The messages for a peer that connects: this host's position on plans of its own operator, on plans that this host
+   * has consented to, and on plans that the peer had consented to, in case it has lost them.
    */
   greetings(peer: Author): readonly HostMessage[] {
-    const concerns = ({ from, joining }: Known): boolean =>
+    const concerns = ({ from, joining }: PlanState): boolean =>
       from === undefined || joining.has(this.#self) || joining.has(peer);
-    return [...this.#plans.values()].filter(concerns).map((known) => this.#stateOf(known));
+    return [...this.#plans.values()].filter(concerns).map((state) => this.#positionMessage(state));
   }
 
   /** This host's position on a plan. */
-  #stateOf({ plan, joining, signatures }: Known): HostMessage {
+  #positionMessage({ plan, joining, signatures }: PlanState): HostMessage {
     const signature = signatures.get(this.#self) ?? null;
     const isJoined = signature === null || this.#joined?.plan === plan.id;
     assert(isJoined, "a host signs only the plan that it joined");
@@ -247,9 +250,9 @@ export class Splitting {
     return { type: "split", wire };
   }
 
-  /** Takes a peer's position on a plan. Faults: those of {@link learn}, BAD_SIGNATURE. */
+  /** Handles a peer's position on a plan. Faults: those of {@link addPlan}, BAD_SIGNATURE. */
   hear(peer: Author, wire: Uint8Array, atMs: number): Result<void> {
-    const said = read(
+    const position = read(
       wire,
       (value, what) => {
         const [plan, isJoining, signature] = fields(3)(value, what);
@@ -262,42 +265,42 @@ export class Splitting {
       },
       "split",
     );
-    if (!said.ok) return said;
+    if (!position.ok) return position;
     const before = new Set(this.#plans.keys());
-    const plan = this.learn(said.value.plan, { peer, atMs });
+    const plan = this.learn(position.value.plan, { peer, atMs });
     if (!plan.ok) return plan;
-    const known = this.#plans.get(plan.value.id);
-    // The peer may believe that this host has consented, if it had before a restart: tell it the present position.
-    if (known !== undefined && !before.has(plan.value.id))
-      this.#effects.push({ type: "tell", peer, message: this.#stateOf(known) });
-    if (known === undefined || sideOf(plan.value, peer) === undefined) return ok(undefined);
+    const state = this.#plans.get(plan.value.id);
+    // The peer may still count a consent that this host gave before a restart, so send it the current position.
+    if (state !== undefined && !before.has(plan.value.id))
+      this.#effects.push({ type: "tell", peer, message: this.#positionMessage(state) });
+    if (state === undefined || sideOf(plan.value, peer) === undefined) return ok(undefined);
     // A peer that has forgotten its consent, as in a restart, has not consented.
-    if (said.value.isJoining) known.joining.add(peer);
-    else known.joining.delete(peer);
-    const { signature } = said.value;
+    if (position.value.isJoining) state.joining.add(peer);
+    else state.joining.delete(peer);
+    const { signature } = position.value;
     if (signature === undefined) return ok(undefined);
-    const by = { network: this.#network, verifier: this.#verifier };
-    if (!isJoinSigned(plan.value, { author: peer, signature }, by))
+    const trust = { network: this.#network, verifier: this.#verifier };
+    if (!isJoinSigned(plan.value, { author: peer, signature }, trust))
       return fail("BAD_SIGNATURE", "the signature on the plan is invalid");
-    this.#remember(known, peer, signature);
+    this.#addSignature(state, peer, signature);
     return ok(undefined);
   }
 
-  /** Records a signature. Two signatures of one writer on plans at one checkpoint prove that it cheats. */
-  #remember(known: Known, author: Author, signature: Uint8Array): void {
-    assert(sideOf(known.plan, author) !== undefined, "only members sign a plan");
-    known.signatures.set(author, signature);
+  /** Records a signature. Two signatures of one writer on plans at one checkpoint prove misbehaviour. */
+  #addSignature(state: PlanState, author: Author, signature: Uint8Array): void {
+    assert(sideOf(state.plan, author) !== undefined, "only members sign a plan");
+    state.signatures.set(author, signature);
     for (const other of this.#plans.values()) {
       const earlier = other.signatures.get(author);
-      const isSamePoint = other.plan.parent.size === known.plan.parent.size;
-      if (other === known || earlier === undefined || !isSamePoint) continue;
-      const half = (of: Known, signed: Uint8Array) => ({
-        body: splitBody(of.plan, sideOf(of.plan, author) ?? 0),
+      const isSamePoint = other.plan.parent.size === state.plan.parent.size;
+      if (other === state || earlier === undefined || !isSamePoint) continue;
+      const signedBody = (signedPlan: PlanState, signed: Uint8Array) => ({
+        body: splitBody(signedPlan.plan, sideOf(signedPlan.plan, author) ?? 0),
         signature: signed,
       });
-      const [first, second] = [half(other, earlier), half(known, signature)];
+      const [first, second] = [signedBody(other, earlier), signedBody(state, signature)];
       assert(first.body !== second.body, "a writer that signed twice joined two groups");
-      const { size } = known.plan.parent;
+      const { size } = state.plan.parent;
       const evidence: Evidence = { kind: "double-split", author, size, first, second };
       this.#effects.push({ type: "saw", evidence });
     }
@@ -308,11 +311,11 @@ export class Splitting {
     certified: CertifiedPoint | undefined,
     reachable?: ReadonlySet<Author>,
   ): readonly SplitEffect[] {
-    for (const known of this.#plans.values()) {
-      this.#reconsider(known, certified);
-      const isTogether = this.#isTogether(known.plan, reachable);
-      if (isTogether && this.#maySign(known, certified)) this.#sign(known);
-      for (const side of [0, 1] as const) this.#found(known, side);
+    for (const state of this.#plans.values()) {
+      this.#reconsider(state, certified);
+      const isSideReachable = this.#isSideReachable(state.plan, reachable);
+      if (isSideReachable && this.#maySign(state, certified)) this.#sign(state);
+      for (const side of [0, 1] as const) this.#foundGroup(state, side);
     }
     const effects = this.#effects;
     this.#effects = [];
@@ -320,25 +323,28 @@ export class Splitting {
   }
 
   /**
-   * Withdraws this host's consent if more has been certified since. It will never sign such a plan, and members that had
-   * signed it would wait for ever.
+   * Withdraws this host's consent if a later checkpoint has been certified. It will never sign such a plan, and members
+   * that had signed it would wait forever.
    */
-  #reconsider(known: Known, certified: CertifiedPoint | undefined): void {
-    const { plan, joining, signatures } = known;
+  #reconsider(state: PlanState, certified: CertifiedPoint | undefined): void {
+    const { plan, joining, signatures } = state;
     if (!joining.has(this.#self) || signatures.has(this.#self)) return;
     if ((certified?.size ?? 0) <= plan.parent.size) return;
     joining.delete(this.#self);
-    this.#effects.push({ type: "say", message: this.#stateOf(known) });
+    this.#effects.push({ type: "say", message: this.#positionMessage(state) });
   }
 
   /** Whether all members of this host's side are connected. One that is not may have forgotten its consent. */
-  #isTogether(plan: SplitPlan, reachable: ReadonlySet<Author> | undefined): boolean {
+  #isSideReachable(plan: SplitPlan, reachable: ReadonlySet<Author> | undefined): boolean {
     const side = sideOf(plan, this.#self);
     if (reachable === undefined || side === undefined) return side !== undefined;
     return plan.sides[side].every((member) => member === this.#self || reachable.has(member));
   }
 
-  #maySign({ plan, joining, signatures }: Known, certified: CertifiedPoint | undefined): boolean {
+  #maySign(
+    { plan, joining, signatures }: PlanState,
+    certified: CertifiedPoint | undefined,
+  ): boolean {
     if (!joining.has(this.#self) || signatures.has(this.#self)) return false;
     const side = sideOf(plan, this.#self);
     if (side === undefined || !plan.sides[side].every((member) => joining.has(member)))
@@ -346,24 +352,24 @@ export class Splitting {
     return this.whyNot(plan.id, certified) === undefined;
   }
 
-  /** Joins this host's side of a plan, for good. */
-  #sign(known: Known): void {
-    const { plan } = known;
+  /** Joins this host's side of a plan, permanently. */
+  #sign(state: PlanState): void {
+    const { plan } = state;
     const { group, size } = plan.parent;
     const isFree = this.#joined === undefined || this.#joined.plan === plan.id;
     assert(isFree, "a host joins one group only");
     assert(group === this.#network.group, "a host leaves its own group");
     const side = defined(sideOf(plan, this.#self), "this host's side");
-    const isAgreed = plan.sides[side].every((member) => known.joining.has(member));
+    const isAgreed = plan.sides[side].every((member) => state.joining.has(member));
     assert(isAgreed, "all members of the side have consented");
     this.#joined = { group, size, plan: plan.id, wire: plan.wire };
     this.#effects.push({ type: "guard-split", record: this.#joined });
-    known.signatures.set(this.#self, signJoin(plan, side, this.#signer));
-    this.#effects.push({ type: "say", message: this.#stateOf(known) });
+    state.signatures.set(this.#self, signJoin(plan, side, this.#signer));
+    this.#effects.push({ type: "say", message: this.#positionMessage(state) });
   }
 
   /** Founds the group of a side once all its members have signed. */
-  #found({ plan, signatures, founded }: Known, side: SideIndex): void {
+  #foundGroup({ plan, signatures, founded }: PlanState, side: SideIndex): void {
     const members = plan.sides[side];
     if (founded.has(side) || members.length === 0) return;
     if (!members.every((member) => signatures.has(member))) return;

@@ -3,10 +3,10 @@ import { emptyMembership, type Network, nextEpoch, type Proposal } from "../comm
 import { keysOf, type MirrorState, withLeaf } from "../mirror/index.ts";
 
 /**
- * Carries a state over to the next committee. What refers to writers by index is dropped, since an index now names
+ * Carries a state over to the next committee. Whatever refers to writers by index is dropped, since an index now names
  * another writer. Convicted writers that stay remain convicted.
  */
-function withNewPlaces(state: MirrorState, network: Network): MirrorState {
+function withNewIndices(state: MirrorState, network: Network): MirrorState {
   const { parent, configuration, consensus, writers } = network;
   assert(parent !== undefined, "an epoch that follows another one has a parent");
   const convicted = keysOf(state.convicted, parent.network.configuration);
@@ -29,8 +29,9 @@ function withNewPlaces(state: MirrorState, network: Network): MirrorState {
 }
 
 /**
- * Returns the replicated state with which an epoch begins, made from the state at the end of the epoch before. What
- * refers to writers by index is dropped. Accepted updates stay pending, and writers must say `held` for them again.
+ * Returns the replicated state with which an epoch begins, from the state at the end of the previous epoch. Whatever
+ * refers to writers by index is dropped. Accepted updates stay pending, and writers must send their availability votes
+ * (`held`) again.
  */
 export function successorState(state: MirrorState, network: Network): MirrorState {
   const { parent, configuration } = network;
@@ -44,8 +45,8 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
   const { configuration: before, algorithms } = parent.network;
   const convicted = keysOf(state.convicted, before);
   const { tsMs, protocol } = state;
-  const present = { configuration: before, algorithms, convicted, tsMs, protocol };
-  const ended = nextEpoch(membership, present);
+  const context = { configuration: before, algorithms, convicted, tsMs, protocol };
+  const ended = nextEpoch(membership, context);
   const upgrade = ended.ok ? ended.value.upgrade : undefined;
   const planned = ended.ok ? ended.value.waiting : [];
   assert(planned.length <= membership.planned.length, "what waits was planned before");
@@ -53,7 +54,7 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
     administrators.includes(proposer);
   const proposals = new Map([...membership.proposals].filter(isByAdministrator));
   return {
-    ...withNewPlaces(state, network),
+    ...withNewIndices(state, network),
     protocol: upgrade?.version ?? protocol,
     protocolRelease: upgrade?.release ?? state.protocolRelease,
     membership: { ...emptyMembership, planned, proposals },
@@ -61,8 +62,8 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
 }
 
 /**
- * Returns the replicated state with which a refounded network goes on, and the writes that extend its log: the state at
- * the newest checkpoint that could be shown, and a leaf that records the loss of the old committee for good.
+ * Returns the replicated state with which a refounded network continues, and the writes that extend its log: the state
+ * at the newest surviving checkpoint, and a leaf that permanently records the loss of the old committee.
  */
 export function refoundedState(
   state: MirrorState,
@@ -71,7 +72,7 @@ export function refoundedState(
   const { parent, epoch, configurationDigest: configuration } = network;
   const refounded = parent?.at.refounded;
   assert(refounded !== undefined && configuration !== undefined, "administrators refounded it");
-  assert(parent?.at.size === state.log.size, "the network goes on where the log ends");
+  assert(parent?.at.size === state.log.size, "the network continues where the log ends");
   const { timeMs, document } = refounded;
   const { log, writes } = withLeaf(state.log, {
     kind: "refounded",
@@ -80,9 +81,9 @@ export function refoundedState(
     timeMs,
     document,
   });
-  const begun = withNewPlaces(state, network);
+  const initial = withNewIndices(state, network);
   // Hosts may remember different clients of the broadcast beyond the checkpoint, so all begin with none.
   const forgottenMs = hasDatedRule("forgottenNumbersMs", { ...state, tsMs: timeMs }) ? timeMs : 0;
   const clients = { appends: 0, forgottenMs };
-  return { writes, state: { ...begun, ...clients, log, membership: emptyMembership } };
+  return { writes, state: { ...initial, ...clients, log, membership: emptyMembership } };
 }

@@ -7,12 +7,12 @@ import type { Peers } from "./peers.ts";
 import type { Replica } from "./replica.ts";
 
 /** Plans remembered for each peer, and for the operator. */
-const plansPerTeller = 4;
+const plansPerSourceMax = 4;
 
 /** Returns the vitals of a writer, for status pages and metrics. */
 export function vitalsOf(
   consensus: ConsensusVitals,
-  parts: {
+  sources: {
     readonly n: number;
     readonly replica: Replica;
     readonly peers: Peers;
@@ -20,7 +20,7 @@ export function vitalsOf(
     readonly accountability: Accountability | undefined;
   },
 ): WriterVitals {
-  const { n, replica, peers, spreading, accountability } = parts;
+  const { n, replica, peers, spreading, accountability } = sources;
   return {
     ...consensus,
     backlog: replica.backlog,
@@ -32,7 +32,7 @@ export function vitalsOf(
       },
       plans: {
         size: accountability?.splitting.plans.length ?? 0,
-        most: plansPerTeller * (n + 1),
+        most: plansPerSourceMax * (n + 1),
       },
       relayedBytes: spreading.bounds,
       backlogBytes: { size: replica.backlogBytes, most: 2 * limits.commitBytesMax },

@@ -24,27 +24,29 @@ export interface WriterOptions {
   /** How consensus messages reach all writers; `direct` by default. */
   readonly spreading?: {
     readonly way: SpreadingWay;
-    /** From which length in bytes, and number of peers, others pass a message on. */
+    /** The message length in bytes, and the number of peers, from which other writers relay a message. */
     readonly from?: { readonly bytes: number; readonly relays: number };
   };
   /** Interval at which the host cosigns the newest checkpoint again, milliseconds; a minute by default. */
   readonly leaseEveryMs?: number;
-  /** Seeds the choice of peers to ask. Safety does not depend on it. */
+  /** Seeds the choice of peers for requests. Safety does not depend on it. */
   readonly seed: number;
 }
 
 /** Creates a writer's participant of the consensus algorithm, from what the host recovered. */
 export function consensusOf(options: WriterOptions, spreading: Spreading): Consensus {
   const { network, recovery, author, pacing, verifier, seed } = options;
-  const own = network.writers[author];
-  assert(own !== undefined, "a writer is in the committee");
-  assert(options.blockSigner.publicKey === own.blockKey, "a writer signs blocks with its key");
-  assert(options.cosignSigner.publicKey === own.cosignKey, "a writer cosigns with its key");
+  const writer = network.writers[author];
+  assert(writer !== undefined, "a writer is in the committee");
+  assert(options.blockSigner.publicKey === writer.blockKey, "a writer signs blocks with its key");
+  assert(options.cosignSigner.publicKey === writer.cosignKey, "a writer cosigns with its key");
   const { records, guard, maySign } = recovery;
   return network.consensus.participant({
     author,
     sign: (message) => options.blockSigner.sign(message),
-    ...{ verifier, pacing, records },
+    verifier,
+    pacing,
+    records,
     guard: guard.place,
     maySign,
     hasLeft: guard.joined !== undefined,

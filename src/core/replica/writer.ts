@@ -34,10 +34,12 @@ import { Replica, type ReplicaEffect } from "./replica.ts";
 import { vitalsOf } from "./vitals.ts";
 import { consensusOf, type WriterOptions } from "./writer-options.ts";
 
-/** How often a peer's probes are answered. */
-const probes = { everyMs: 100, atOnce: 16 };
+/** Rate limit for responding to a peer's probes. */
+const probeRate = { everyMs: 100, atOnce: 16 };
 
-/** A writer: consensus, execution, cosigning and the other messages between writers, as one synchronous machine. */
+/**
+ * A writer: consensus, execution, cosigning and the other messages between writers, as one synchronous state machine.
+ */
 export class WriterHost {
   readonly #options: WriterOptions;
   readonly #consensus: Consensus;
@@ -46,13 +48,13 @@ export class WriterHost {
   readonly #peers = new Peers();
   readonly #spreading: Spreading;
   readonly #outstanding = new Outstanding();
-  readonly #probes = new Allowance<Author>(probes);
-  /** Made by the first step, since it needs to know the time. */
+  readonly #probeLimit = new Allowance<Author>(probeRate);
+  /** Created by the first step, since it needs the time. */
   #accountability: Accountability | undefined;
   #isStarted = false;
-  /** Of the step in progress. */
+  /** The time of the step in progress. */
   #nowMs = 0;
-  #made = new StepBuilder<HostRecord, WriterEffect>();
+  #step = new StepBuilder<HostRecord, WriterEffect>();
 
   constructor(options: WriterOptions) {
     this.#options = options;
@@ -67,7 +69,7 @@ export class WriterHost {
     return this.#replica.state;
   }
 
-  /** Tells the machine that the store has all `state` effects of the last steps. */
+  /** Tells the state machine that the store has all `state` effects of the last steps. */
   stateWritten(): void {
     this.#replica.stateWritten();
   }
@@ -103,23 +105,23 @@ export class WriterHost {
     return this.#consensus.newest?.();
   }
 
-  /** Log records of places up to this one are not needed after a restart. */
+  /** Log records up to this position (a round or a sequence number) are not needed after a restart. */
   get horizon(): number {
     return this.#consensus.horizon;
   }
 
-  /** Takes one input. The first step, whatever its input, begins with the batches of the log that the state lacks. */
+  /** Handles one input. The first step, whatever its input, first replays the logged batches that the state lacks. */
   step(input: HostInput, nowMs: number): HostStep {
-    this.#made = new StepBuilder();
+    this.#step = new StepBuilder();
     this.#nowMs = nowMs;
     if (!this.#isStarted) this.#start(nowMs);
     assert(this.#accountability !== undefined, "a host starts before it takes an input");
-    this.#take(input, nowMs);
-    this.#afterwards(nowMs);
-    return this.#made;
+    this.#dispatch(input, nowMs);
+    this.#afterInput(nowMs);
+    return this.#step;
   }
 
-  #take(input: HostInput, nowMs: number): void {
+  #dispatch(input: HostInput, nowMs: number): void {
     switch (input.type) {
       case "start":
         return;
@@ -184,26 +186,26 @@ export class WriterHost {
         return this.#broadcast({ type: "cosignature", ...effect.cosignature });
       case "contradiction":
         assert(effect.first.size === effect.second.size, "a contradiction is about one log size");
-        return this.#saw({
+        return this.#onMisbehaviour({
           ...effect,
           kind: "contradicting-checkpoint",
           size: effect.first.size,
         });
       case "guard-checkpoint":
-        return void this.#made.records.push(effect);
+        return void this.#step.records.push(effect);
       case "accepted":
-        return void this.#made.effects.push(this.#accepted(effect));
+        return void this.#step.effects.push(this.#accepted(effect));
       case "mirror":
         if (effect.event.type === "false-share")
-          this.#saw({ kind: "false-share", word: effect.event.word });
+          this.#onMisbehaviour({ kind: "false-share", word: effect.event.word });
         if (effect.event.type === "false-part") {
           const { word, about } = effect.event;
-          this.#saw({ kind: "false-part", word, about });
+          this.#onMisbehaviour({ kind: "false-part", word, about });
         }
         this.#accountability?.onOrdered(effect.event);
-        return void this.#made.effects.push(effect);
+        return void this.#step.effects.push(effect);
       default:
-        return void this.#made.effects.push(effect);
+        return void this.#step.effects.push(effect);
     }
   }
 
@@ -215,18 +217,18 @@ export class WriterHost {
   // ── peers ──
 
   #broadcast(message: HostMessage): void {
-    this.#spread([{ to: [...this.#peers.greeted], frame: encodeHostMessage(message) }]);
+    this.#sendAll([{ to: [...this.#peers.greeted], frame: encodeHostMessage(message) }]);
   }
 
-  /** Says something to all others, in the way that this host chose. */
-  #say(frame: Uint8Array): void {
+  /** Sends a consensus frame to all other writers, directly or through relays, as configured. */
+  #broadcastConsensus(frame: Uint8Array): void {
     const peers = [...this.#peers.greeted];
-    this.#spread(this.#spreading.say(frame, peers, this.#time.latestMs));
+    this.#sendAll(this.#spreading.say(frame, peers, this.#time.latestMs));
   }
 
-  #spread(sendings: readonly Sending[]): void {
-    for (const { to, frame } of sendings)
-      this.#made.effects.push({ type: "broadcast", links: this.#peers.linksTo(to), frame });
+  #sendAll(transmissions: readonly Sending[]): void {
+    for (const { to, frame } of transmissions)
+      this.#step.effects.push({ type: "broadcast", links: this.#peers.linksTo(to), frame });
   }
 
   #send(peer: Author, message: HostMessage): void {
@@ -235,7 +237,7 @@ export class WriterHost {
 
   #sendFrame(peer: Author, frame: Uint8Array): void {
     const link = this.#peers.get(peer)?.link;
-    if (link !== undefined) this.#made.effects.push({ type: "send", link, frame });
+    if (link !== undefined) this.#step.effects.push({ type: "send", link, frame });
   }
 
   #reachableChanged(nowMs: number): void {
@@ -244,29 +246,31 @@ export class WriterHost {
     this.#stepConsensus({ type: "reachable", authors }, nowMs);
   }
 
-  /** Sends a peer that has greeted this host what it may have missed: the last cosignature, proofs and opinions. */
-  #welcome(author: Author, nowMs: number): void {
+  /**
+   * Sends a peer that has completed its handshake what it may have missed: the last cosignature, proofs and opinions.
+   */
+  #onHandshake(author: Author, nowMs: number): void {
     const peer = this.#peers.get(author);
     if (peer === undefined) return;
     peer.greeted = true;
     const { cosignature } = this.#replica;
     if (cosignature !== undefined) this.#send(author, { type: "cosignature", ...cosignature });
     this.#accountability?.greet(author);
-    this.#spread(this.#spreading.greeted(author));
+    this.#sendAll(this.#spreading.greeted(author));
     this.#reachableChanged(nowMs);
   }
 
-  /** Counts a fault of a peer. Closes its link if that was one too many. */
+  /** Counts a fault of a peer. Closes its link if that exceeds the limit. */
   #fault(author: Author, code: string, detail = ""): void {
-    this.#made.effects.push({ type: "dropped", code, peer: author });
+    this.#step.effects.push({ type: "dropped", code, peer: author });
     const peer = this.#peers.get(author);
     if (peer === undefined) return;
     const { latestMs } = this.#time;
     if (!this.#peers.countFault(peer, code === "TOO_MANY_ITEMS", latestMs)) return;
     this.#spreading.down(author);
-    assert(this.#peers.get(author) === undefined, "a refused peer is heard no more");
+    assert(this.#peers.get(author) === undefined, "a refused peer is removed");
     const reason = detail === "" ? code : `${code}: ${detail}`;
-    this.#made.effects.push({ type: "disconnect", peer: author, code: reason });
+    this.#step.effects.push({ type: "disconnect", peer: author, code: reason });
     this.#stepConsensus({ type: "peer-refused", peer: author }, this.#nowMs);
   }
 
@@ -279,7 +283,7 @@ export class WriterHost {
     if (this.#spreading.isEpidemic && isRelayMessage(frame))
       return this.#onRelayMessage(peer, frame, atMs);
     if (isLaterMessage(frame))
-      return void this.#made.effects.push({ type: "dropped", code: "LATER_MESSAGE", peer: author });
+      return void this.#step.effects.push({ type: "dropped", code: "LATER_MESSAGE", peer: author });
     const message = decodeHostMessage(frame);
     if (!message.ok) return this.#fault(author, message.error.code, message.error.detail);
     if (!peer.greeted) return this.#fault(author, "NO_HELLO");
@@ -289,13 +293,13 @@ export class WriterHost {
 
   #onRelayMessage({ author, greeted }: Peer, message: Uint8Array, atMs: number): void {
     if (!greeted) return this.#fault(author, "NO_HELLO");
-    const heard = this.#spreading.hear(author, message, atMs);
-    if (!heard.ok) return this.#fault(author, heard.error.code, heard.error.detail);
-    this.#spread(heard.value.sendings);
-    for (const { from, frame } of heard.value.frames)
+    const relayed = this.#spreading.hear(author, message, atMs);
+    if (!relayed.ok) return this.#fault(author, relayed.error.code, relayed.error.detail);
+    this.#sendAll(relayed.value.sendings);
+    for (const { from, frame } of relayed.value.frames)
       if (this.#consensus.isMessage(frame))
         this.#stepConsensus({ type: "message", peer: from, frame, isRelayed: true }, this.#nowMs);
-      else this.#fault(from, "MALFORMED_SHAPE", "only messages of the consensus are passed on");
+      else this.#fault(from, "MALFORMED_SHAPE", "only consensus messages may be relayed");
   }
 
   #onMessage({ author }: Peer, message: HostMessage, atMs: number): void {
@@ -303,35 +307,35 @@ export class WriterHost {
       case "cosignature":
         return this.#onReplicaEffects(this.#replica.onCosignature(author, message));
       case "probe":
-        if (this.#probes.take(author, atMs)) return this.#send(author, { type: "probed" });
-        return void this.#made.effects.push({ type: "dropped", code: "TOO_OFTEN", peer: author });
+        if (this.#probeLimit.take(author, atMs)) return this.#send(author, { type: "probed" });
+        return void this.#step.effects.push({ type: "dropped", code: "TOO_OFTEN", peer: author });
       case "probed":
         return;
       case "opinion":
       case "evidence":
       case "split":
-        return this.#hear(author, message, atMs);
+        return this.#onReport(author, message, atMs);
       default:
         return unreachable(message);
     }
   }
 
-  /** A peer is not blamed where there is no room for what it says: it may pass on what others invented. */
-  #hear(author: Author, message: HostReport, atMs: number): void {
-    const heard = this.#accountability?.hearFrom(author, message, atMs);
-    if (heard === undefined || heard.ok) return;
-    const { code, detail } = heard.error;
+  /** A peer is not blamed for exceeding a quota, because it may be forwarding what others made up. */
+  #onReport(author: Author, message: HostReport, atMs: number): void {
+    const result = this.#accountability?.hearFrom(author, message, atMs);
+    if (result === undefined || result.ok) return;
+    const { code, detail } = result.error;
     if (code !== "TOO_MANY_STRANGERS" && code !== "TOO_MANY_PLANS")
       return this.#fault(author, code, detail);
-    this.#made.effects.push({ type: "dropped", code, peer: author });
+    this.#step.effects.push({ type: "dropped", code, peer: author });
   }
 
-  /** Takes a misdeed of which this host holds the evidence. */
-  #saw(evidence: Evidence): void {
+  /** Handles misbehaviour of which this host holds the evidence. */
+  #onMisbehaviour(evidence: Evidence): void {
     this.#accountability?.saw(evidence, this.#time.latestMs);
   }
 
-  // ── effects of the parts ──
+  // ── effects of consensus ──
 
   #stepConsensus(input: ConsensusInput, nowMs: number): void {
     this.#time.read(nowMs);
@@ -339,7 +343,7 @@ export class WriterHost {
   }
 
   #onConsensusStep({ records, effects }: ConsensusStep, nowMs: number): void {
-    for (const record of records) this.#made.records.push(record);
+    for (const record of records) this.#step.records.push(record);
     for (const effect of effects) this.#onConsensus(effect, nowMs);
   }
 
@@ -350,15 +354,15 @@ export class WriterHost {
       case "dropped":
       case "violation":
       case "wake":
-        return void this.#made.effects.push(effect);
+        return void this.#step.effects.push(effect);
       case "accept":
         return this.#onReplicaEffects(this.#replica.accept(effect.batch, nowMs));
       case "send":
         return this.#sendFrame(effect.peer, effect.frame);
       case "broadcast":
-        return this.#say(effect.frame);
+        return this.#broadcastConsensus(effect.frame);
       case "greeted":
-        return this.#welcome(effect.peer, nowMs);
+        return this.#onHandshake(effect.peer, nowMs);
       case "heard":
         return this.#accountability?.observe(effect.peer, { type: "heard" }, this.#time.latestMs);
       case "took-part": {
@@ -366,7 +370,7 @@ export class WriterHost {
         return this.#accountability?.observe(author, { type: "block", round }, this.#time.latestMs);
       }
       case "misbehaviour":
-        return this.#saw({ kind: "consensus", proof: effect.proof });
+        return this.#onMisbehaviour({ kind: "consensus", proof: effect.proof });
       case "fault":
         return this.#fault(effect.peer, effect.code, effect.detail);
       case "serve-records":
@@ -377,47 +381,47 @@ export class WriterHost {
     }
   }
 
-  /** Has a question answered from the log, on the link on which it came. */
-  #serve(question: Extract<ConsensusEffect, { type: "serve-records" | "serve-range" }>): void {
-    const { peer, ...asked } = question;
+  /** Has the host serve a peer's request from the write-ahead log, on the link on which it arrived. */
+  #serve(effect: Extract<ConsensusEffect, { type: "serve-records" | "serve-range" }>): void {
+    const { peer, ...request } = effect;
     const link = this.#peers.get(peer)?.link;
-    if (link !== undefined) this.#made.effects.push({ ...asked, link });
+    if (link !== undefined) this.#step.effects.push({ ...request, link });
   }
 
   // ── after every input ──
 
-  #afterwards(nowMs: number): void {
+  #afterInput(nowMs: number): void {
     this.#onConsensusStep(this.#consensus.look(nowMs), nowMs);
-    this.#lookForFrames(this.#time.read(nowMs));
-    this.#judge(nowMs);
+    this.#requestMissingFrames(this.#time.read(nowMs));
+    this.#pollAccountability(nowMs);
     const hasLeft = this.#accountability?.splitting.hasLeft === true;
     const { cosignature } = this.#replica;
     assert(!hasLeft || cosignature === undefined, "a host that left its group does not cosign");
-    // Not while the disk may be an older copy: the newest checkpoint there may not be the newest that this host saw.
+    // Not while the disk may be a restored older copy: this host may have seen a newer checkpoint than the one there.
     if (this.#consensus.isCurrent) this.#onReplicaEffects(this.#replica.renew(nowMs));
   }
 
-  /** Requests frames that other writers should have passed on. */
-  #lookForFrames(atMs: number): void {
-    this.#spread(this.#spreading.look(atMs));
+  /** Requests frames that other writers should have relayed. */
+  #requestMissingFrames(atMs: number): void {
+    this.#sendAll(this.#spreading.look(atMs));
     const { wakeAtMs } = this.#spreading;
     if (Number.isFinite(wakeAtMs))
-      this.#made.effects.push({ type: "wake", atMs: this.#time.toCaller(wakeAtMs) });
+      this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(wakeAtMs) });
   }
 
-  /** Updates the opinions on other writers, and does what follows from them. */
-  #judge(nowMs: number): void {
+  /** Updates the opinions on other writers, and handles the resulting effects. */
+  #pollAccountability(nowMs: number): void {
     const atMs = this.#time.read(nowMs);
-    const around = {
+    const progress = {
       ...this.#consensus.progress,
       reachable: this.#peers.greeted,
       certified: this.#replica.certified,
     };
-    const effects = this.#accountability?.look(around, atMs, nowMs) ?? [];
+    const effects = this.#accountability?.look(progress, atMs, nowMs) ?? [];
     for (const effect of effects) this.#onAccountabilityEffect(effect, nowMs);
     const wakeAtMs = this.#accountability?.wakeAtMs(atMs);
     if (wakeAtMs !== undefined && Number.isFinite(wakeAtMs))
-      this.#made.effects.push({ type: "wake", atMs: this.#time.toCaller(wakeAtMs) });
+      this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(wakeAtMs) });
   }
 
   #onAccountabilityEffect(effect: AccountabilityEffect, nowMs: number): void {
@@ -432,12 +436,12 @@ export class WriterHost {
       case "checkpoint":
         return this.#onReplicaEffects(this.#replica.onNote(effect.note));
       case "guard-split":
-        this.#made.records.push(effect);
+        this.#step.records.push(effect);
         // What this group orders from now on is lost to the new group: the host neither orders nor cosigns it.
         this.#replica.leave();
         return this.#stepConsensus({ type: "leave" }, nowMs);
       default:
-        return void this.#made.effects.push(effect);
+        return void this.#step.effects.push(effect);
     }
   }
 }

@@ -22,13 +22,13 @@ export function fractionOf(parent: Network, split: SplitGroup): Result<Network> 
   const { administrators, threshold, lengthMs } = parent.configuration;
   const { parameters } = configured.value;
   const consensus = { algorithm: algorithm.name, parameters };
-  const deciding = { administrators, threshold, lengthMs };
-  const configuration = { epoch: 0, faults, consensus, members, ...deciding };
+  const governance = { administrators, threshold, lengthMs };
+  const configuration = { epoch: 0, faults, consensus, members, ...governance };
   const { group, plan } = split;
   const startMs = plan.parent.tsMs;
-  const from = { network: parent, at: plan.parent };
-  const of = { genesis, group, startMs, algorithms, configuration, parent: from };
-  return ok(buildNetwork(of, configured.value));
+  const origin = { network: parent, at: plan.parent };
+  const fields = { genesis, group, startMs, algorithms, configuration, parent: origin };
+  return ok(buildNetwork(fields, configured.value));
 }
 
 /** A group that split off. */
@@ -42,13 +42,16 @@ export interface GroupRow {
   readonly wire: string;
 }
 
-/** What the founding document of a group says, for users. `parent` is the network from which the group split. */
+/** Describes the founding document of a group for users. `parent` is the network from which the group split. */
 export function describeGroup(
   { group, plan, members, wire }: SplitGroup,
   parent: Network,
 ): GroupRow {
   return {
-    ...{ group, parent: plan.parent.group, size: plan.parent.size, height: plan.parent.height },
+    group,
+    parent: plan.parent.group,
+    size: plan.parent.size,
+    height: plan.parent.height,
     members: members.flatMap((author) => {
       const writer = parent.writers[author];
       return writer === undefined ? [] : [{ name: writer.name, http: writer.http }];
@@ -57,7 +60,7 @@ export function describeGroup(
   };
 }
 
-/** Groups whose publishers' records are valid in a network: its own group and those that it comes from. */
+/** Groups whose publishers' records are valid in a network: its own group and those that it split from. */
 export function groupsOf(network: Network): ReadonlySet<Digest> {
   return new Set(lineageOf(network).map(({ group }) => group));
 }
@@ -99,9 +102,9 @@ export function fractionState(
       // After the checkpoint, members may remember different broadcast clients. The new group starts without any.
       appends: 0,
       forgottenMs: 0,
-      // The holders of their keys are in two groups now.
+      // The shareholders of their keys are now in two groups.
       embargoes: new Map(),
-      // Neither group has a quorum of those who have shares.
+      // Neither group has a quorum of the shareholders.
       jointKeys: new Map(),
       signings: new Map(),
       // The announcements were signed for the old group.

@@ -1,3 +1,11 @@
+/**
+ * Splits: if writers consider each other dead and no side has a quorum, each side may continue as a group of its own.
+ *
+ * Start with `split-document.ts`. A `SplitPlan` names both sides, their last common checkpoint and the signed opinions
+ * that justify it. A side that all its members have signed is a `SplitGroup`. `split-network.ts` derives that group's
+ * network and initial state. Writers agree on a plan in `core/replica`.
+ */
+
 export { describeGroup, fractionOf, fractionState, type GroupRow, groupsOf } from "./fraction.ts";
 export {
   encodeGroup,

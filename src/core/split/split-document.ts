@@ -48,7 +48,7 @@ export interface SplitPlan {
   readonly id: Digest;
   readonly parent: SplitParent;
   readonly sides: readonly [readonly Author[], readonly Author[]];
-  /** Signed statements that make up the hostile graph. */
+  /** Signed opinions that make up the conflict graph. */
   readonly statements: readonly Uint8Array[];
   /** Proofs against the writers that are in neither group. */
   readonly evidence: readonly Uint8Array[];
@@ -82,11 +82,11 @@ export function planId(wire: Uint8Array): Digest {
   return sha256(wire);
 }
 
-/** Length of one signed opinion, in bytes, at most. */
+/** Greatest length of one signed opinion, in bytes. */
 const opinionBytes = 160;
 assert(
   (limits.committeeWritersMax ** 2 / 2) * opinionBytes < limits.splitPlanBytesMax,
-  "a plan has room for the opinions of two halves that consider each other dead",
+  "the opinions of two halves that consider each other dead fit a plan",
 );
 
 const authorShape: Shape<Author> = (value, what) =>
@@ -96,7 +96,7 @@ const authorShape: Shape<Author> = (value, what) =>
 const noteMax = 32_768;
 assert(
   limits.committeeWritersMax * 256 < noteMax,
-  "a plan has room for the cosignatures of the largest committee",
+  "the cosignatures of the largest committee fit a plan",
 );
 
 const parentShape: Shape<SplitParent> = (value, what) => {
@@ -134,26 +134,26 @@ const planShape: Shape<Omit<SplitPlan, "id" | "wire">> = (value, what) => {
  */
 export function readPlan(
   wire: Uint8Array,
-  by: { readonly network: Network; readonly verifier: Verifier },
+  trust: { readonly network: Network; readonly verifier: Verifier },
 ): Result<SplitPlan> {
   if (wire.length > limits.splitPlanBytesMax) return fail("TOO_LONG", "the plan is too long");
   const decoded = read(wire, planShape, "plan");
   if (!decoded.ok) return decoded;
   const plan: SplitPlan = { ...decoded.value, id: planId(wire), wire };
-  const { network, verifier } = by;
+  const { network, verifier } = trust;
   const { parent } = plan;
   const n = network.writers.length;
   // Checked before anything is verified, because each item costs at least one signature check.
   if (plan.statements.length > n * (n - 1) || plan.evidence.length > n)
     return fail("TOO_LONG", "the plan has more opinions or proofs than the writers can have made");
   if (parent.group !== network.group || parent.epoch !== network.epoch)
-    return fail("WRONG_GROUP", "the plan is of another network");
+    return fail("WRONG_GROUP", "the plan is for another network");
   const certified = verifyLastCheckpoint({ network, verifier }, parent.note);
   if (!certified.ok) return certified;
   const { size, root } = certified.value.checkpoint;
   if (size !== parent.size || !equalBytes(root, parent.root))
     return fail("WRONG_SIDES", "the checkpoint is not the one that the plan names");
-  const fault = sidesFault(plan, by);
+  const fault = sidesFault(plan, trust);
   assert(
     fault !== undefined || plan.sides.every(({ length }) => length > 0),
     "a split makes two groups",
@@ -162,56 +162,57 @@ export function readPlan(
 }
 
 /** Why the opinions do not justify the two groups. */
-function sidesFault(plan: SplitPlan, by: Judges): string | undefined {
-  const convicted = convictedIn(plan, by);
+function sidesFault(plan: SplitPlan, trust: PlanTrust): string | undefined {
+  const convicted = convictedWriters(plan, trust);
   if (typeof convicted === "string") return convicted;
-  const dead = deadIn(plan, by);
+  const dead = deadStatements(plan, trust);
   if (typeof dead === "string") return dead;
-  const { quorum, writers } = by.network;
-  const members = writers.map(({ index }) => index).filter((one) => !convicted.has(one));
+  const { quorum, writers } = trust.network;
+  const members = writers.map(({ index }) => index).filter((index) => !convicted.has(index));
   assert(members.length + convicted.size === writers.length, "evidence convicts writers only");
-  const named = plan.sides.flat();
-  const isWhole =
-    named.length === members.length && members.every((member) => named.includes(member));
-  if (!isWhole) return "the two groups do not hold every writer that is not convicted exactly once";
+  const listed = plan.sides.flat();
+  const isPartition =
+    listed.length === members.length && members.every((member) => listed.includes(member));
+  if (!isPartition)
+    return "the two groups do not contain every writer that is not convicted exactly once";
   const hostile = hostilityOf(dead);
   const division = divide({ members, hostile, reaches: () => true, quorum: writers.length + 1 });
   if (division.kind === "refused") return division.detail;
   const clash = plan.sides.some((side) => side.some((a) => side.some((b) => hostile(a, b))));
-  if (clash) return "one member of a group holds another one dead";
+  if (clash) return "one member of a group considers another one dead";
   const largest = Math.max(...plan.sides.map(({ length }) => length));
   return largest >= quorum ? `a group of ${largest} has the quorum already` : undefined;
 }
 
-interface Judges {
+interface PlanTrust {
   readonly network: Network;
   readonly verifier: Verifier;
 }
 
 /** The writers that the plan's evidence convicts, or why a proof is invalid. */
-function convictedIn(plan: SplitPlan, by: Judges): ReadonlySet<Author> | string {
-  const court = { network: by.network, verifier: by.verifier };
+function convictedWriters(plan: SplitPlan, trust: PlanTrust): ReadonlySet<Author> | string {
+  const context = { network: trust.network, verifier: trust.verifier };
   const convicted = new Set<Author>();
   for (const wire of plan.evidence) {
-    const verdict = judge(wire, court);
+    const verdict = judge(wire, context);
     if (!verdict.ok || verdict.value.author === undefined) return "a proof convicts no writer";
     convicted.add(verdict.value.author);
   }
   return convicted;
 }
 
-/** The statements that hold a writer dead, or why a statement is invalid. */
-function deadIn(plan: SplitPlan, by: Judges): readonly Statement[] | string {
+/** The statements that declare a writer dead, or why a statement is invalid. */
+function deadStatements(plan: SplitPlan, trust: PlanTrust): readonly Statement[] | string {
   const dead: Statement[] = [];
   for (const wire of plan.statements) {
-    const read = readStatement(wire, by.network, by.verifier);
+    const read = readStatement(wire, trust.network, trust.verifier);
     if (!read.ok) return read.error.detail;
     if (read.value.statement.opinion === "dead") dead.push(read.value.statement);
   }
   return dead;
 }
 
-/** Returns the relation of hostile writers: at least one of the two holds the other dead. */
+/** Returns the conflict relation: at least one of the two writers considers the other dead. */
 export function hostilityOf(dead: readonly Statement[]): (a: Author, b: Author) => boolean {
   const edges = new Set(dead.map(({ by, about }) => `${by}/${about}`));
   return (a, b) => edges.has(`${a}/${b}`) || edges.has(`${b}/${a}`);
@@ -258,12 +259,12 @@ export function signJoin(
 export function isJoinSigned(
   plan: SplitPlan,
   join: { readonly author: Author; readonly signature: Uint8Array },
-  by: { readonly network: Network; readonly verifier: Verifier },
+  trust: { readonly network: Network; readonly verifier: Verifier },
 ): boolean {
-  const key = by.network.writers[join.author]?.nodeKey;
+  const key = trust.network.writers[join.author]?.nodeKey;
   const side = sideOf(plan, join.author);
   if (key === undefined || side === undefined) return false;
-  return by.verifier.verify(key, joinBytes(plan, side), join.signature);
+  return trust.verifier.verify(key, joinBytes(plan, side), join.signature);
 }
 
 /** One side of a plan that all its members signed: a new group. */
@@ -309,23 +310,23 @@ const groupShape = (
 /** Reads and verifies the founding document of a group. Faults: those of {@link readPlan}, and NOT_JOINED. */
 export function readGroup(
   wire: Uint8Array,
-  by: { readonly network: Network; readonly verifier: Verifier },
+  trust: { readonly network: Network; readonly verifier: Verifier },
 ): Result<SplitGroup> {
   const decoded = read(wire, groupShape, "group");
   if (!decoded.ok) return decoded;
   const { side, signatures } = decoded.value;
-  const verified = readPlan(decoded.value.plan, by);
+  const verified = readPlan(decoded.value.plan, trust);
   if (!verified.ok) return verified;
   const plan = verified.value;
   const members = plan.sides[side];
-  const isWhole =
+  const isFullySigned =
     members.length > 0 &&
     members.length === signatures.length &&
     members.every((author, i) =>
-      isJoinSigned(plan, { author, signature: signatures[i] ?? new Uint8Array(0) }, by),
+      isJoinSigned(plan, { author, signature: signatures[i] ?? new Uint8Array(0) }, trust),
     );
-  if (!isWhole) return fail("NOT_JOINED", "not all members of the group have signed it");
+  if (!isFullySigned) return fail("NOT_JOINED", "not all members of the group have signed it");
   const group = groupIdentity(plan, side);
-  assert(group !== by.network.group, "a split founds another group");
+  assert(group !== trust.network.group, "a split founds another group");
   return ok({ group, plan, side, members, wire });
 }

@@ -1,32 +1,32 @@
-/** Something that an author did after it had seen its parents, such as a signed block. */
+/** An event that an author created after it had seen its parents, such as a signed block. */
 export interface Deed {
   readonly key: string;
   readonly author: number;
-  /** Rises with each deed of an author, and is above those of its parents: a Lamport clock. */
+  /** A Lamport clock: increases with each event of an author, and is above those of its parents. */
   readonly round: number;
   readonly parents: readonly string[];
 }
 
-/** For each author, the round of its last deed that is known there. */
+/** For each author, the round of its last event in the causal past. */
 export type VectorClock = ReadonlyMap<number, number>;
 
 /**
- * Reads the vector clocks off signed references: no message needs a stamp. Parents come before their children; those that
- * are missing count as the beginning.
+ * Derives vector clocks from signed references, so no message needs to carry one. Parents must come before their
+ * children; missing ones are ignored.
  */
-export function vectorClocks(deeds: Iterable<Deed>): ReadonlyMap<string, VectorClock> {
+export function vectorClocks(events: Iterable<Deed>): ReadonlyMap<string, VectorClock> {
   const clocks = new Map<string, VectorClock>();
-  for (const { key, author, round, parents } of deeds) {
+  for (const { key, author, round, parents } of events) {
     const clock = new Map<number, number>();
     for (const parent of parents)
-      for (const [of, seen] of clocks.get(parent) ?? [])
-        clock.set(of, Math.max(clock.get(of) ?? 0, seen));
+      for (const [otherAuthor, otherRound] of clocks.get(parent) ?? [])
+        clock.set(otherAuthor, Math.max(clock.get(otherAuthor) ?? 0, otherRound));
     clocks.set(key, clock.set(author, round));
   }
   return clocks;
 }
 
-/** Whether the deed with clock `a` happened before the one with clock `b`, so that it may have caused it. */
+/** Whether the event with clock `a` happened before the one with clock `b`, so that it may have caused it. */
 export function happenedBefore(a: VectorClock, b: VectorClock): boolean {
   let isLess = [...b.keys()].some((author) => !a.has(author));
   for (const [author, round] of a) {
@@ -38,23 +38,23 @@ export function happenedBefore(a: VectorClock, b: VectorClock): boolean {
 }
 
 /**
- * Returns how the last deed came to know of the first: a chain in which each one references the one before. Empty if it
- * does not know of it.
+ * Returns a causal chain from the first event to the last, in which each one references the one before. Empty if the
+ * first is not in the causal past of the last.
  */
 export function chainBetween(
-  deeds: ReadonlyMap<string, Deed>,
+  events: ReadonlyMap<string, Deed>,
   clocks: ReadonlyMap<string, VectorClock>,
   [first, last]: readonly [string, string],
 ): readonly Deed[] {
   const start = clocks.get(first);
   const chain: Deed[] = [];
-  for (let at = deeds.get(last); at !== undefined && start !== undefined; ) {
-    chain.unshift(at);
-    if (at.key === first) return chain;
-    const next = at.parents.includes(first)
+  for (let event = events.get(last); event !== undefined && start !== undefined; ) {
+    chain.unshift(event);
+    if (event.key === first) return chain;
+    const next = event.parents.includes(first)
       ? first
-      : at.parents.find((one) => happenedBefore(start, clocks.get(one) ?? new Map()));
-    at = next === undefined ? undefined : deeds.get(next);
+      : event.parents.find((parent) => happenedBefore(start, clocks.get(parent) ?? new Map()));
+    event = next === undefined ? undefined : events.get(next);
   }
   return [];
 }

@@ -21,8 +21,11 @@ type Fields = Readonly<Record<string, Uint8Array>>;
 
 const version = 1;
 const magic = utf8("ROUGHTIM");
-const headBytes = magic.length + 4;
-/** Length of a request without its head: no answer is longer, so that nobody can amplify traffic with forged senders. */
+const headerBytes = magic.length + 4;
+/**
+ * Length of a request without its header. No response is longer, which prevents amplification attacks with forged
+ * senders.
+ */
 const requestBytes = 1024;
 const tagsMax = 32;
 const nonceBytes = 32;
@@ -31,10 +34,10 @@ const contexts = {
   delegation: utf8("RoughTime v1 delegation signature\0"),
 } as const;
 
-/** The server's estimate of its own error, seconds: the least without knowledge of leap seconds. */
+/** The server's estimate of its own error, seconds. It is the minimum for a server that knows no leap seconds. */
 const radiusS = 3;
 
-function numbers(...values: readonly number[]): Uint8Array {
+function uint32s(...values: readonly number[]): Uint8Array {
   const bytes = new Uint8Array(4 * values.length);
   const view = new DataView(bytes.buffer);
   for (const [i, value] of values.entries()) view.setUint32(4 * i, value, true);
@@ -43,29 +46,29 @@ function numbers(...values: readonly number[]): Uint8Array {
 
 /** Seconds since 1970. */
 function timestamp(seconds: number): Uint8Array {
-  return numbers(seconds % 2 ** 32, Math.floor(seconds / 2 ** 32));
+  return uint32s(seconds % 2 ** 32, Math.floor(seconds / 2 ** 32));
 }
 
-function numberAt(bytes: Uint8Array | undefined, at = 0): number {
+function uint32At(bytes: Uint8Array | undefined, at = 0): number {
   if (bytes === undefined || bytes.length < at + 4) return 0;
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).getUint32(at, true);
 }
 
-const timestampIn = (bytes: Uint8Array | undefined): number =>
-  numberAt(bytes) + 2 ** 32 * numberAt(bytes, 4);
+const readTimestamp = (bytes: Uint8Array | undefined): number =>
+  uint32At(bytes) + 2 ** 32 * uint32At(bytes, 4);
 
 /** A tag as the number by which tags are sorted. */
-function tagOf(name: string): number {
-  return numberAt(concatBytes([utf8(name), new Uint8Array(4 - name.length)]));
+function tagNumber(name: string): number {
+  return uint32At(concatBytes([utf8(name), new Uint8Array(4 - name.length)]));
 }
 
-function nameOf(tag: number): string {
-  return String.fromCharCode(...numbers(tag)).replace(/\0+$/, "");
+function tagName(tag: number): string {
+  return String.fromCharCode(...uint32s(tag)).replace(/\0+$/, "");
 }
 
 function encodeFields(fields: Fields): Uint8Array {
   const sorted = Object.entries(fields)
-    .map(([name, value]) => ({ tag: tagOf(name), value }))
+    .map(([name, value]) => ({ tag: tagNumber(name), value }))
     .sort((a, b) => a.tag - b.tag);
   let end = 0;
   const ends = sorted.map(({ value }) => {
@@ -73,53 +76,54 @@ function encodeFields(fields: Fields): Uint8Array {
     end += value.length;
     return end;
   });
-  const head = numbers(sorted.length, ...ends.slice(0, -1), ...sorted.map(({ tag }) => tag));
-  return concatBytes([head, ...sorted.map(({ value }) => value)]);
+  const header = uint32s(sorted.length, ...ends.slice(0, -1), ...sorted.map(({ tag }) => tag));
+  return concatBytes([header, ...sorted.map(({ value }) => value)]);
 }
 
-/** Reads a message strictly: rising tags, and offsets that stay within it. */
-function fieldsIn(message: Uint8Array | undefined): Fields | undefined {
-  const count = numberAt(message);
+/** Reads a message strictly: ascending tags, and offsets that stay within it. */
+function decodeFields(message: Uint8Array | undefined): Fields | undefined {
+  const count = uint32At(message);
   if (message === undefined || count < 1 || count > tagsMax || message.length < 8 * count)
     return undefined;
   const fields: Record<string, Uint8Array> = {};
-  let [before, start] = [-1, 8 * count];
+  let [previousTag, start] = [-1, 8 * count];
   for (let i = 0; i < count; i++) {
-    const tag = numberAt(message, 4 * (count + i));
-    const end = i === count - 1 ? message.length : 8 * count + numberAt(message, 4 * (i + 1));
-    if (tag <= before || end < start || end > message.length || end % 4 !== 0) return undefined;
-    fields[nameOf(tag)] = message.subarray(start, end);
-    [before, start] = [tag, end];
+    const tag = uint32At(message, 4 * (count + i));
+    const end = i === count - 1 ? message.length : 8 * count + uint32At(message, 4 * (i + 1));
+    if (tag <= previousTag || end < start || end > message.length || end % 4 !== 0)
+      return undefined;
+    fields[tagName(tag)] = message.subarray(start, end);
+    [previousTag, start] = [tag, end];
   }
   return fields;
 }
 
 function packet(message: Uint8Array): Uint8Array {
-  return concatBytes([magic, numbers(message.length), message]);
+  return concatBytes([magic, uint32s(message.length), message]);
 }
 
-function messageIn(wire: Uint8Array): Uint8Array | undefined {
-  const isOne =
-    wire.length > headBytes &&
+function unwrapPacket(wire: Uint8Array): Uint8Array | undefined {
+  const isPacket =
+    wire.length > headerBytes &&
     equalBytes(wire.subarray(0, magic.length), magic) &&
-    numberAt(wire, magic.length) === wire.length - headBytes;
-  return isOne ? wire.subarray(headBytes) : undefined;
+    uint32At(wire, magic.length) === wire.length - headerBytes;
+  return isPacket ? wire.subarray(headerBytes) : undefined;
 }
 
-const serverOf = (key: PublicKey): Uint8Array => sha512Half(Uint8Array.of(0xff), fromHex(key));
-const leafOf = (request: Uint8Array): Uint8Array => sha512Half(Uint8Array.of(0), request);
+const serverTag = (key: PublicKey): Uint8Array => sha512Half(Uint8Array.of(0xff), fromHex(key));
+const requestLeaf = (request: Uint8Array): Uint8Array => sha512Half(Uint8Array.of(0), request);
 
-/** Asks the host with this node key for the time. `nonce` has 32 bytes. */
+/** Builds a request for the time of the host with this node key. `nonce` has 32 bytes. */
 export function requestTime(key: PublicKey, nonce: Uint8Array): Uint8Array {
   assert(nonce.length === nonceBytes, "a nonce has 32 bytes");
-  const fields = { VER: numbers(version), SRV: serverOf(key), NONC: nonce, TYPE: numbers(0) };
+  const fields = { VER: uint32s(version), SRV: serverTag(key), NONC: nonce, TYPE: uint32s(0) };
   const filler = requestBytes - encodeFields({ ...fields, ZZZZ: new Uint8Array(0) }).length;
   return packet(encodeFields({ ...fields, ZZZZ: new Uint8Array(filler) }));
 }
 
-/** The nonce of a question that follows an answer. It proves that the answer came first. */
-export function nextNonce(answer: Uint8Array, random: Uint8Array): Uint8Array {
-  return sha512Half(answer, random);
+/** The nonce of a request that is chained to an earlier response. It proves that the response came first. */
+export function nextNonce(response: Uint8Array, random: Uint8Array): Uint8Array {
+  return sha512Half(response, random);
 }
 
 /** A key that signs the time for a while, so that the host's own key is used rarely. */
@@ -142,32 +146,32 @@ export function delegate(
   return { key: owner.publicKey, signer, certificate: encodeFields({ SIG, DELE }), endS };
 }
 
-/** Answers a request. Fault: MALFORMED for anything but a request of this version to this host. */
+/** Responds to a request. Fault: MALFORMED for anything but a request of this version to this host. */
 export function answerTime(
   request: Uint8Array,
   { key, signer, certificate }: Delegation,
   nowMs: number,
 ): Result<Uint8Array> {
-  const { VER, SRV, NONC, TYPE } = fieldsIn(messageIn(request)) ?? {};
-  const versions = Array.from({ length: (VER?.length ?? 0) / 4 }, (_, i) => numberAt(VER, 4 * i));
-  const isForThis = SRV === undefined || equalBytes(SRV, serverOf(key));
-  const isRequest = TYPE?.length === 4 && numberAt(TYPE) === 0 && NONC?.length === nonceBytes;
-  if (NONC === undefined || !isRequest || !isForThis || !versions.includes(version))
-    return fail("MALFORMED", "this is no Roughtime request (RFC 10049) to this host");
+  const { VER, SRV, NONC, TYPE } = decodeFields(unwrapPacket(request)) ?? {};
+  const versions = Array.from({ length: (VER?.length ?? 0) / 4 }, (_, i) => uint32At(VER, 4 * i));
+  const isForThisHost = SRV === undefined || equalBytes(SRV, serverTag(key));
+  const isRequest = TYPE?.length === 4 && uint32At(TYPE) === 0 && NONC?.length === nonceBytes;
+  if (NONC === undefined || !isRequest || !isForThisHost || !versions.includes(version))
+    return fail("MALFORMED", "this is not a Roughtime request (RFC 10049) to this host");
   const SREP = encodeFields({
-    VER: numbers(version),
-    RADI: numbers(radiusS),
+    VER: uint32s(version),
+    RADI: uint32s(radiusS),
     MIDP: timestamp(Math.floor(nowMs / 1000)),
-    VERS: numbers(version),
-    ROOT: leafOf(request),
-    // No tag of the standard, whose unit is the second. Other clients ignore it.
-    MSEC: numbers(nowMs % 1000),
+    VERS: uint32s(version),
+    ROOT: requestLeaf(request),
+    // Not a tag of the standard, whose unit is the second. Other clients ignore it.
+    MSEC: uint32s(nowMs % 1000),
   });
   const SIG = signer.sign(concatBytes([contexts.response, SREP]));
-  const path = { PATH: new Uint8Array(0), INDX: numbers(0) };
-  const answer = { SIG, NONC, TYPE: numbers(1), ...path, SREP, CERT: certificate };
-  const wire = packet(encodeFields(answer));
-  assert(wire.length < requestBytes, "an answer is shorter than a whole request");
+  const path = { PATH: new Uint8Array(0), INDX: uint32s(0) };
+  const response = { SIG, NONC, TYPE: uint32s(1), ...path, SREP, CERT: certificate };
+  const wire = packet(encodeFields(response));
+  assert(wire.length < requestBytes, "a response is shorter than a whole request");
   return ok(wire);
 }
 
@@ -177,44 +181,44 @@ export interface SignedTime {
   readonly radiusMs: number;
 }
 
-/** The key that a host lets sign its time, and when. `undefined` unless that host signed it. */
-function delegatedIn(
+/** The key to which a host delegated signing, and its period of validity. `undefined` unless that host signed it. */
+function verifyDelegation(
   certificate: Uint8Array | undefined,
   { key, verifier }: { readonly key: PublicKey; readonly verifier: Verifier },
 ): { readonly signer: PublicKey; readonly sinceS: number; readonly endS: number } | undefined {
-  const { SIG, DELE } = fieldsIn(certificate) ?? {};
-  const { PUBK, MINT, MAXT } = fieldsIn(DELE) ?? {};
+  const { SIG, DELE } = decodeFields(certificate) ?? {};
+  const { PUBK, MINT, MAXT } = decodeFields(DELE) ?? {};
   const signer = PUBK && toHex(PUBK);
   if (SIG === undefined || DELE === undefined || !isPublicKey(signer)) return undefined;
   const isSigned = verifier.verify(key, concatBytes([contexts.delegation, DELE]), SIG);
-  return isSigned ? { signer, sinceS: timestampIn(MINT), endS: timestampIn(MAXT) } : undefined;
+  return isSigned ? { signer, sinceS: readTimestamp(MINT), endS: readTimestamp(MAXT) } : undefined;
 }
 
-/** Verifies an answer to a request. Faults: BAD_SIGNATURE, WRONG_ANSWER. */
+/** Verifies a response to a request. Faults: BAD_SIGNATURE, WRONG_ANSWER. */
 export function readTime(
   wire: Uint8Array,
-  by: { readonly request: Uint8Array; readonly key: PublicKey; readonly verifier: Verifier },
+  expected: { readonly request: Uint8Array; readonly key: PublicKey; readonly verifier: Verifier },
 ): Result<SignedTime> {
-  const { SIG, TYPE, PATH, SREP, CERT, INDX } = fieldsIn(messageIn(wire)) ?? {};
-  const delegated = delegatedIn(CERT, by);
+  const { SIG, TYPE, PATH, SREP, CERT, INDX } = decodeFields(unwrapPacket(wire)) ?? {};
+  const delegated = verifyDelegation(CERT, expected);
   const isSigned =
     delegated !== undefined &&
     SREP !== undefined &&
     SIG !== undefined &&
-    by.verifier.verify(delegated.signer, concatBytes([contexts.response, SREP]), SIG);
+    expected.verifier.verify(delegated.signer, concatBytes([contexts.response, SREP]), SIG);
   if (!isSigned) return fail("BAD_SIGNATURE", "the time is not signed by this host");
-  const { RADI, MIDP, ROOT, MSEC } = fieldsIn(SREP) ?? {};
-  const [atS, radius] = [timestampIn(MIDP), numberAt(RADI)];
+  const { RADI, MIDP, ROOT, MSEC } = decodeFields(SREP) ?? {};
+  const [atS, radius] = [readTimestamp(MIDP), uint32At(RADI)];
   const isInTime = atS >= delegated.sinceS && atS <= delegated.endS;
-  const root = rootOf(leafOf(by.request), { path: PATH, index: numberAt(INDX) });
-  const isAnswer = root !== undefined && ROOT !== undefined && equalBytes(root, ROOT);
-  if (!isInTime || !isAnswer || radius === 0 || numberAt(TYPE) !== 1)
-    return fail("WRONG_ANSWER", "the signed time is no answer to this request");
-  return ok({ atMs: 1000 * atS + (numberAt(MSEC) % 1000), radiusMs: 1000 * radius });
+  const root = batchRoot(requestLeaf(expected.request), { path: PATH, index: uint32At(INDX) });
+  const coversRequest = root !== undefined && ROOT !== undefined && equalBytes(root, ROOT);
+  if (!isInTime || !coversRequest || radius === 0 || uint32At(TYPE) !== 1)
+    return fail("WRONG_ANSWER", "the signed time is not a response to this request");
+  return ok({ atMs: 1000 * atS + (uint32At(MSEC) % 1000), radiusMs: 1000 * radius });
 }
 
-/** Root of the tree of requests that a server answered together; `undefined` if the path does not fit the index. */
-function rootOf(
+/** Merkle root of a batch of requests; `undefined` if the path does not fit the index. */
+function batchRoot(
   leaf: Uint8Array,
   {
     path = new Uint8Array(0),

@@ -9,31 +9,33 @@ import {
   text,
 } from "../../../core/codec/index.ts";
 
-/** Concurrent exchanges with one server. Requests that arrive meanwhile are sent together afterwards. */
+/** Concurrent HTTP exchanges with one server. Requests that arrive meanwhile are sent as one batch afterwards. */
 const exchangesMax = 1;
 
-interface Asked {
+interface PendingRequest {
   readonly request: Uint8Array;
   readonly signal: AbortSignal;
-  readonly resolve: (answer: Uint8Array) => void;
+  readonly resolve: (response: Uint8Array) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** One of many answers: its bytes, or a fault. */
-type Said = Uint8Array | { readonly code: string; readonly message: string };
+/** One response of a batch: its bytes, or a fault. */
+type BatchItem = Uint8Array | { readonly code: string; readonly message: string };
 
-const saidShape: Shape<Said> = (value, what) => {
+const batchItemShape: Shape<BatchItem> = (value, what) => {
   if (value instanceof Uint8Array) return value;
   const [code, message] = fields(2)(value, what);
   return { code: text(64)(code, what), message: text(limits.requestBytesMax)(message, what) };
 };
 
-/** Encodes a server's answers to many requests, in the order of the requests. */
-export function encodeAnswers(all: readonly Said[]): Uint8Array {
-  return encode(all.map((one) => (one instanceof Uint8Array ? one : [one.code, one.message])));
+/** Encodes a server's responses to a batch, in the order of the requests. */
+export function encodeAnswers(items: readonly BatchItem[]): Uint8Array {
+  return encode(
+    items.map((item) => (item instanceof Uint8Array ? item : [item.code, item.message])),
+  );
 }
 
-/** Decodes many requests that were sent together. Faults: MALFORMED_*. */
+/** Decodes a batch of requests. Faults: MALFORMED_*. */
 export function decodeRequests(wire: Uint8Array): ReturnType<typeof read<readonly Uint8Array[]>> {
   return read(
     wire,
@@ -42,76 +44,76 @@ export function decodeRequests(wire: Uint8Array): ReturnType<typeof read<readonl
   );
 }
 
-/** Sends requests to one server: one at a time under low load, many together under high load. */
+/** Sends requests to one server: one at a time under low load, in batches under high load. */
 export class Batches {
-  readonly #post: (body: Uint8Array, isMany: boolean) => Promise<Uint8Array>;
+  readonly #post: (body: Uint8Array, isBatch: boolean) => Promise<Uint8Array>;
   /**
-   * Bound: this program's requests to one writer; each leaves with its answer, with its time-out, or once a quorum
-   * answered without it.
+   * Bound: this process's pending requests to one writer. Each is removed when it is sent, times out, or is cancelled
+   * because a quorum has responded.
    */
-  #waiting: Asked[] = [];
+  #queue: PendingRequest[] = [];
   #running = 0;
 
-  constructor(post: (body: Uint8Array, isMany: boolean) => Promise<Uint8Array>) {
+  constructor(post: (body: Uint8Array, isBatch: boolean) => Promise<Uint8Array>) {
     this.#post = post;
   }
 
-  ask(request: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+  send(request: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      const callOff = (): void => reject(new CodedError("ABORTED", "the request was cancelled"));
-      const settled = (): void => signal.removeEventListener("abort", callOff);
-      signal.addEventListener("abort", callOff, { once: true });
-      this.#waiting.push({
+      const onAbort = (): void => reject(new CodedError("ABORTED", "the request was cancelled"));
+      const removeListener = (): void => signal.removeEventListener("abort", onAbort);
+      signal.addEventListener("abort", onAbort, { once: true });
+      this.#queue.push({
         request,
         signal,
-        resolve: (answer) => {
-          settled();
-          resolve(answer);
+        resolve: (response) => {
+          removeListener();
+          resolve(response);
         },
         reject: (error) => {
-          settled();
+          removeListener();
           reject(error);
         },
       });
-      // Requests of the same turn of the event loop are sent together.
-      if (this.#waiting.length === 1) setImmediate(() => this.#more());
+      // Requests made in the same iteration of the event loop form one batch.
+      if (this.#queue.length === 1) setImmediate(() => this.#flush());
     });
   }
 
-  #more(): void {
-    this.#waiting = this.#waiting.filter(({ signal }) => !signal.aborted);
-    if (this.#waiting.length === 0 || this.#running >= exchangesMax) return;
-    const some = this.#waiting.splice(0, limits.registersAtOnce);
+  #flush(): void {
+    this.#queue = this.#queue.filter(({ signal }) => !signal.aborted);
+    if (this.#queue.length === 0 || this.#running >= exchangesMax) return;
+    const batch = this.#queue.splice(0, limits.registersAtOnce);
     this.#running++;
-    void this.#exchange(some).finally(() => {
+    void this.#exchange(batch).finally(() => {
       this.#running--;
-      this.#more();
+      this.#flush();
     });
   }
 
-  async #exchange(some: readonly Asked[]): Promise<void> {
+  async #exchange(batch: readonly PendingRequest[]): Promise<void> {
     try {
-      const [only] = some;
-      if (some.length === 1 && only !== undefined)
+      const [only] = batch;
+      if (batch.length === 1 && only !== undefined)
         return only.resolve(await this.#post(only.request, false));
-      const answer = await this.#post(encode(some.map(({ request }) => request)), true);
-      const said = read(answer, list(saidShape, some.length), "answers");
-      for (const [i, { resolve, reject }] of some.entries()) {
-        const one = said.ok ? said.value[i] : undefined;
-        if (one instanceof Uint8Array) resolve(one);
-        else reject(refusalOf(one));
+      const response = await this.#post(encode(batch.map(({ request }) => request)), true);
+      const items = read(response, list(batchItemShape, batch.length), "answers");
+      for (const [i, { resolve, reject }] of batch.entries()) {
+        const item = items.ok ? items.value[i] : undefined;
+        if (item instanceof Uint8Array) resolve(item);
+        else reject(toError(item));
       }
     } catch (error) {
-      for (const { reject } of some) reject(error);
+      for (const { reject } of batch) reject(error);
     }
   }
 }
 
-/** Returns the error that the request would get if it was sent alone. */
-function refusalOf(said: { readonly code: string; readonly message: string } | undefined): Error {
-  const { code, message } = said ?? {
+/** Returns the error that the request would have got if it had been sent alone. */
+function toError(fault: { readonly code: string; readonly message: string } | undefined): Error {
+  const { code, message } = fault ?? {
     code: "MALFORMED",
-    message: "the server's answer cannot be read",
+    message: "the server's response is malformed",
   };
   return Object.assign(new CodedError(code, message), { status: 409 });
 }

@@ -7,14 +7,14 @@ import { Batches } from "./batches.ts";
 import { RegisterClient } from "./client.ts";
 import type { RegisterWay, ServerOf } from "./way.ts";
 
-/** Path at which writers answer requests about registers. */
+/** Path at which writers serve register requests. */
 const registersPath = "/.smalti/v1/registers";
-/** Time limit for an answer, on top of the wait that it asks for, milliseconds. */
+/** Timeout of a request, in addition to its long-poll wait, milliseconds. */
 const timeoutMs = 5000;
-/** Time between two questions to the same guides, milliseconds. */
-const guidesEveryMs = 5000;
+/** Shortest time between two polls of the bootstrap hosts, milliseconds. */
+const bootstrapEveryMs = 5000;
 
-/** Runs something after `ms` milliseconds. Returns the function that cancels it. */
+/** Calls `run` after `ms` milliseconds. Returns the function that cancels it. */
 export function later(ms: number, run: () => void): () => void {
   const timer = setTimeout(run, ms);
   return () => clearTimeout(timer);
@@ -23,20 +23,20 @@ export function later(ms: number, run: () => void): () => void {
 /** Reaches the writers' registers over HTTP. */
 export class HttpWay implements RegisterWay {
   readonly #trust: EpochTrust;
-  /**
-   * Base URL → requests to that server, which are sent together while it is busy. Bound: one queue per writer that was
-   * ever asked.
-   */
-  readonly #batches = new Map<string, Batches>();
+  /** Base URL → the batcher of requests to that server. Bound: one per writer that was ever contacted. */
+  readonly #batchers = new Map<string, Batches>();
   readonly later = later;
-  readonly #guides: readonly string[];
-  /** The last question to the guides, and when there may be another one. */
-  #guided: { readonly done: Promise<unknown>; readonly untilMs: number } | undefined;
+  readonly #bootstrapHosts: readonly string[];
+  /** The last poll of the bootstrap hosts, and the time until which there is no other. */
+  #bootstrapPoll: { readonly done: Promise<unknown>; readonly untilMs: number } | undefined;
 
-  /** `guides` are hosts that may know the way to the present writers, if those that are known here do not answer. */
-  constructor(trust: EpochTrust, guides: readonly string[] = []) {
+  /**
+   * If the known writers do not respond, the `bootstrapHosts` are polled for epoch-change proofs that lead to the
+   * current ones.
+   */
+  constructor(trust: EpochTrust, bootstrapHosts: readonly string[] = []) {
     this.#trust = trust;
-    this.#guides = guides;
+    this.#bootstrapHosts = bootstrapHosts;
   }
 
   get network(): Network {
@@ -46,24 +46,25 @@ export class HttpWay implements RegisterWay {
   async ask(
     server: ServerOf,
     request: Uint8Array,
-    how: Parameters<RegisterWay["ask"]>[2],
+    options: Parameters<RegisterWay["ask"]>[2],
   ): Promise<Uint8Array> {
     try {
-      return await this.#send(server, request, how);
+      return await this.#send(server, request, options);
     } catch (error) {
-      // The caller tries again, and sees then whether the network has moved on.
-      if (!how.signal.aborted && !(error instanceof ServerError)) void this.#askGuides();
+      // The caller retries, and then notices whether the network has entered a later epoch.
+      if (!options.signal.aborted && !(error instanceof ServerError))
+        void this.#pollBootstrapHosts();
       throw error;
     }
   }
 
-  #askGuides(): Promise<unknown> {
+  #pollBootstrapHosts(): Promise<unknown> {
     const nowMs = performance.now();
-    if (this.#guided === undefined || this.#guided.untilMs < nowMs) {
-      const done = Promise.all(this.#guides.map((http) => this.advance({ http })));
-      this.#guided = { done, untilMs: nowMs + guidesEveryMs };
+    if (this.#bootstrapPoll === undefined || this.#bootstrapPoll.untilMs < nowMs) {
+      const done = Promise.all(this.#bootstrapHosts.map((http) => this.advance({ http })));
+      this.#bootstrapPoll = { done, untilMs: nowMs + bootstrapEveryMs };
     }
-    return this.#guided.done;
+    return this.#bootstrapPoll.done;
   }
 
   #send(
@@ -71,19 +72,19 @@ export class HttpWay implements RegisterWay {
     request: Uint8Array,
     { signal, isLong = false, waitMs = 0, known }: Parameters<RegisterWay["ask"]>[2],
   ): Promise<Uint8Array> {
-    if (waitMs === 0 && !isLong) return this.#batchesTo(http).ask(request, signal);
+    if (waitMs === 0 && !isLong) return this.#batcherFor(http).send(request, signal);
     const url = `${http}${registersPath}?wait=${waitMs / 1000}&known=${known ?? ""}`;
     return post(url, request, { timeoutMs: timeoutMs + waitMs, signal });
   }
 
-  #batchesTo(http: string): Batches {
-    const known =
-      this.#batches.get(http) ??
-      new Batches((body, isMany) =>
-        post(`${http}${registersPath}${isMany ? "?many" : ""}`, body, { timeoutMs }),
+  #batcherFor(http: string): Batches {
+    const batcher =
+      this.#batchers.get(http) ??
+      new Batches((body, isBatch) =>
+        post(`${http}${registersPath}${isBatch ? "?many" : ""}`, body, { timeoutMs }),
       );
-    this.#batches.set(http, known);
-    return known;
+    this.#batchers.set(http, batcher);
+    return batcher;
   }
 
   advance({ http }: Pick<ServerOf, "http">): Promise<boolean> {
@@ -100,22 +101,27 @@ export class HttpWay implements RegisterWay {
 }
 
 /**
- * Returns a client for the registers of a network, for programs: `read`, `write`, `list`, `past`, `watch`. `servers` are
- * any hosts of the network. They lead to the present writers once all those of the genesis have left.
+ * Returns a client for the registers of a network: `read`, `write`, `list`, `past`, `watch`. `servers` are any hosts of
+ * the network. The client finds the current writers through them once all writers of the genesis have left.
  */
 export function registersOf(
   trust: Trust,
   { servers = [] }: { readonly servers?: readonly string[] } = {},
 ): RegisterClient {
-  const known = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
-  return new RegisterClient({ way: new HttpWay(known, servers), verifier: trust.verifier });
+  const epochTrust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
+  return new RegisterClient({ way: new HttpWay(epochTrust, servers), verifier: trust.verifier });
 }
 
 function post(
   url: string,
   body: Uint8Array,
-  how: { readonly timeoutMs: number; readonly signal?: AbortSignal },
+  options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
 ): Promise<Uint8Array> {
   const headers = { "content-type": "application/octet-stream" };
-  return askBytes(url, limits.registerAnswerBytesMax, { method: "POST", headers, body, ...how });
+  return askBytes(url, limits.registerAnswerBytesMax, {
+    method: "POST",
+    headers,
+    body,
+    ...options,
+  });
 }

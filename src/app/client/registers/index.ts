@@ -1,3 +1,12 @@
+/**
+ * The client of registers: linearizable named values that quorums of writers store without a total order.
+ *
+ * Start with `RegisterClient` in `client.ts`, which runs the read and write protocols. `committee-client.ts` chooses
+ * the servers and follows epoch changes, and `quorum-call.ts` replaces silent servers. `RegisterTransport` is the port
+ * to the network; `http-transport.ts` implements it and batches requests. `relay.ts` reads through an untrusted host,
+ * `receipt.ts` proves a write offline, and `poll.ts` polls mirrors, which sign nothing.
+ */
+
 export { decodeRequests, encodeAnswers } from "./batches.ts";
 export {
   type ReadRegister,

@@ -2,27 +2,27 @@ import { CodedError } from "../../../core/base/index.ts";
 import { Probe, type QuorumSystem } from "../../../core/quorum/index.ts";
 import { askMany, type Choice } from "../../shared/http/index.ts";
 
-type Asking<T> = Parameters<typeof askMany<number, T>>[0];
+type FanOutOptions<T> = Parameters<typeof askMany<number, T>>[0];
 
-/** One question to a quorum. */
+/** One request to a quorum. */
 export interface QuorumCall<T>
-  extends Required<Pick<Asking<T>, "ask" | "timeoutMs" | "hedgeMs" | "later">>,
-    Pick<Asking<T>, "isFinal" | "onLate" | "signal"> {
+  extends Required<Pick<FanOutOptions<T>, "ask" | "timeoutMs" | "hedgeMs" | "later">>,
+    Pick<FanOutOptions<T>, "isFinal" | "onLate" | "signal"> {
   readonly system: QuorumSystem;
-  /** All members, in the order in which they are asked. */
+  /** All members, in the order in which they are tried. */
   readonly order: readonly number[];
-  /** If the question is for all members, it still goes to the rest for so long after a quorum has answered. */
+  /** Set if the request is for all members: how long it is still sent to the rest after a quorum has responded. */
   readonly forAllMs?: number | undefined;
 }
 
-/** Asks all members at once. A quorum must answer. */
-class All implements Choice<number> {
+/** Selects all members at once. The call is done when a quorum has responded. */
+class AllMembers implements Choice<number> {
   readonly #probe: Probe;
-  #left: readonly number[];
+  #remaining: readonly number[];
 
   constructor({ system, order }: Pick<QuorumCall<unknown>, "system" | "order">) {
     this.#probe = new Probe(system, order);
-    this.#left = order;
+    this.#remaining = order;
   }
 
   get isDone(): boolean {
@@ -30,9 +30,9 @@ class All implements Choice<number> {
   }
 
   next(): readonly number[] {
-    const now = this.#left;
-    this.#left = [];
-    return now;
+    const selected = this.#remaining;
+    this.#remaining = [];
+    return selected;
   }
 
   onAnswer(member: number): void {
@@ -45,39 +45,43 @@ class All implements Choice<number> {
 }
 
 /**
- * Asks members until a quorum has answered. It starts with as many as a quorum needs, and asks others in the place of
- * those that are silent or give a useless answer. Late answers still count. Throws NO_QUORUM with what each member
- * said.
+ * Sends a request to members until a quorum has responded. It starts with as many as a quorum needs, and replaces those
+ * that are silent or send an invalid response. Late responses still count. Throws NO_QUORUM with each member's error.
  */
 export async function askQuorum<T>(call: QuorumCall<T>): Promise<ReadonlyMap<number, T>> {
-  const { system, order, forAllMs, ...how } = call;
-  const choice = forAllMs === undefined ? new Probe(system, order) : new All(call);
+  const { system, order, forAllMs, ...options } = call;
+  const choice = forAllMs === undefined ? new Probe(system, order) : new AllMembers(call);
   const linger = forAllMs === undefined ? {} : { lingerMs: forAllMs };
-  const asked = await askMany<number, T>({ ...how, ...linger, choice });
-  if (asked.isEnough) return asked.answers;
-  const told = [...asked.errors].map(
-    ([member, error]) => `\n  ${nameOf(member)}: ${textOf(error)}`,
+  const result = await askMany<number, T>({ ...options, ...linger, choice });
+  if (result.isEnough) return result.answers;
+  const failures = [...result.errors].map(
+    ([member, error]) => `\n  ${memberName(member)}: ${errorText(error)}`,
   );
-  const silent = asked.silent
-    .filter((member) => !asked.errors.has(member))
-    .map((member) => `\n  ${nameOf(member)}: no answer`);
-  const have = `${asked.answers.size} of ${system.size} writers answered`;
+  const silent = result.silent
+    .filter((member) => !result.errors.has(member))
+    .map((member) => `\n  ${memberName(member)}: no answer`);
+  const summary = `${result.answers.size} of ${system.size} writers answered`;
   throw new CodedError(
-    codeOf([...asked.errors.values()]),
-    `${have}${[...told, ...silent].join("")}`,
+    commonCode([...result.errors.values()]),
+    `${summary}${[...failures, ...silent].join("")}`,
   );
 }
 
-const nameOf = (member: number): string => `writer ${member}`;
-const textOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+const memberName = (member: number): string => `writer ${member}`;
+const errorText = (error: unknown): string =>
+  error instanceof Error ? error.message : String(error);
 
-/** Returns the code that all refusals share if it tells the cause, else NO_QUORUM. */
-function codeOf(errors: readonly unknown[]): string {
+/** Returns the code that all refusals share if it explains the cause, else NO_QUORUM. */
+function commonCode(errors: readonly unknown[]): string {
   const codes = new Set(errors.map((error) => (error as { code?: unknown }).code));
   const [only] = codes;
-  const isTelling = codes.size === 1 && typeof only === "string" && telling.has(only);
-  return isTelling ? only : "NO_QUORUM";
+  const isSpecific = codes.size === 1 && typeof only === "string" && specificCodes.has(only);
+  return isSpecific ? only : "NO_QUORUM";
 }
 
-/** Bound: constant: three codes. */
-const telling: ReadonlySet<string> = new Set(["NOT_PERMITTED", "OVER_QUOTA", "BAD_SIGNATURE"]);
+/** Bound: constant. */
+const specificCodes: ReadonlySet<string> = new Set([
+  "NOT_PERMITTED",
+  "OVER_QUOTA",
+  "BAD_SIGNATURE",
+]);

@@ -17,7 +17,8 @@ const header = "smalti/register@v1";
 
 /**
  * Writes a receipt that proves to anybody, offline, that a quorum of an epoch had a record on disk. It contains the
- * record, the statements of the quorum, and the hops to that epoch, so the genesis alone is enough to verify it.
+ * record, the quorum's statements, and the hops (epoch-change proofs) to that epoch, so the genesis alone is enough to
+ * verify it.
  */
 export function writeRegisterReceipt(
   { record, stored }: WrittenRegister,
@@ -35,34 +36,34 @@ export function writeRegisterReceipt(
 /** What a receipt proves. */
 export interface ProvenRegister {
   readonly record: RegisterRecord;
-  /** The epoch in which a quorum had it. */
+  /** The epoch in which a quorum stored the record. */
   readonly epoch: number;
   readonly servers: readonly string[];
 }
 
 /** Verifies a receipt. Faults: MALFORMED_PROOF, WRONG_PROOF. */
-export function checkRegisterReceipt(known: Trust, text: string): Result<ProvenRegister> {
+export function checkRegisterReceipt(initialTrust: Trust, text: string): Result<ProvenRegister> {
   if (text.length > limits.proofBytesMax)
-    return fail("MALFORMED_PROOF", `a proof is no longer than ${limits.proofBytesMax} bytes`);
+    return fail("MALFORMED_PROOF", `a proof must not be longer than ${limits.proofBytesMax} bytes`);
   const [first, ...lines] = text.trimEnd().split("\n");
   if (first !== header) return fail("MALFORMED_PROOF", `the first line is not ${header}`);
-  const parts = (word: string): readonly Uint8Array[] =>
+  const valuesFor = (label: string): readonly Uint8Array[] =>
     lines.flatMap((line) =>
-      line.startsWith(`${word} `) ? (fromBase64(line.slice(word.length + 1)) ?? []) : [],
+      line.startsWith(`${label} `) ? (fromBase64(line.slice(label.length + 1)) ?? []) : [],
     );
-  const [recordWire, storedWire] = [parts("record")[0], parts("stored")[0]];
+  const [recordWire, storedWire] = [valuesFor("record")[0], valuesFor("stored")[0]];
   if (recordWire === undefined || storedWire === undefined)
     return fail("MALFORMED_PROOF", "the record or its certificate is missing");
   const record = decodeRecord(recordWire);
   const stored = read(storedWire, certificateShape, "stored");
   if (!record.ok || !stored.ok) return fail("MALFORMED_PROOF", "the record cannot be read");
-  const trust = extendTrust(known, parts("hop"));
+  const trust = extendTrust(initialTrust, valuesFor("hop"));
   if (!isValidRecord(trust, record.value))
     return fail("WRONG_PROOF", "no client signed this record, or no quorum consented to it");
   const { epoch, votes } = stored.value;
   const { id } = record.value;
   if (!isCertified("register-stored", trust, { id, certificate: stored.value }))
-    return fail("WRONG_PROOF", `no quorum of epoch ${epoch} says that it has this record`);
+    return fail("WRONG_PROOF", `no quorum of epoch ${epoch} signed that it stored this record`);
   const writers = epochOf(trust.network, epoch)?.writers ?? [];
   const servers = votes.map(([author]) => writers[author]?.name ?? "");
   return ok({ record: record.value, epoch, servers });

@@ -12,15 +12,15 @@ import { type RegisterRecord, readingOf } from "../../../core/register/index.ts"
 import { askFields } from "../../shared/http/index.ts";
 import { type EpochTrust, verifyAcrossEpochs } from "../trees/index.ts";
 
-/** The record of a register, found out by any host and proven by the writers' signatures. */
+/** The record of a register, relayed by an untrusted host and proven by the writers' signatures. */
 export interface RelayedRegister {
   readonly record: RegisterRecord | undefined;
   readonly by: PublicKey | undefined;
 }
 
 /**
- * Reads a register through a host that need not be a writer, nor honest. The host collects a quorum's answers to this
- * client's question, and they are verified here. Faults: MALFORMED_*, OTHER_EPOCH, NO_QUORUM.
+ * Reads a register through a host that need not be a writer, nor honest. The host collects a quorum's responses to this
+ * client's nonce, and the client verifies them. Faults: MALFORMED_*, OTHER_EPOCH, NO_QUORUM.
  */
 export async function askRelay(
   trust: EpochTrust,
@@ -31,9 +31,9 @@ export async function askRelay(
   const url = `${server}/.smalti/register/${name}?nonce=${nonce}`;
   const { reading } = await askFields(url, signal === undefined ? {} : { signal });
   const wire = typeof reading === "string" ? fromBase64(reading) : undefined;
-  if (wire === undefined) return fail("MALFORMED_PROOF", "the answer has no reading");
-  const found = await verifyAcrossEpochs(trust, server, () =>
+  if (wire === undefined) return fail("MALFORMED_PROOF", 'the response has no "reading" field');
+  const verified = await verifyAcrossEpochs(trust, server, () =>
     readingOf(trust, { name, nonce }, wire),
   );
-  return found.ok ? ok({ record: found.value, by: found.value?.at.client }) : found;
+  return verified.ok ? ok({ record: verified.value, by: verified.value?.at.client }) : verified;
 }

@@ -6,40 +6,40 @@ export type ServerOf = Pick<Network["writers"][number], "index" | "name" | "node
 
 /** Resolves after `ms` milliseconds, or when `signal` aborts. */
 export function pause(
-  way: Pick<RegisterWay, "later">,
+  transport: Pick<RegisterWay, "later">,
   ms: number,
   signal?: AbortSignal,
 ): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
-      callOff();
+      cancel();
       signal?.removeEventListener("abort", end);
       resolve();
     };
-    const callOff = way.later(ms, end);
+    const cancel = transport.later(ms, end);
     signal?.addEventListener("abort", end);
   });
 }
 
-/** How a client of registers reaches their servers. */
+/** How a register client reaches the servers. It is public as the `way` option of `RegisterClient`. */
 export interface RegisterWay {
-  /** The network in the newest epoch that is known here. */
+  /** The network in the newest known epoch. */
   readonly network: Network;
   /** Sends one request to one server. Rejects with an error that has the server's code, if it gave one. */
   ask(
     server: ServerOf,
     request: Uint8Array,
-    how: {
+    options: {
       readonly signal: AbortSignal;
-      /** Whether the answer may be long. The request is then sent alone. */
+      /** Whether the response may be long. The request is then not batched. */
       readonly isLong?: boolean;
       readonly waitMs?: number;
       readonly known?: Digest;
     },
   ): Promise<Uint8Array>;
-  /** Asks a server for the way to a later epoch. Returns whether `network` has moved on. */
+  /** Fetches epoch-change proofs from a server. Returns whether `network` is in a later epoch now. */
   advance(server: ServerOf): Promise<boolean>;
-  /** Runs something after `ms` milliseconds. Returns the function that cancels it. */
+  /** Calls `run` after `ms` milliseconds. Returns the function that cancels it. */
   later(ms: number, run: () => void): () => void;
   /** Returns 32 random bytes. */
   nonce(): Digest;

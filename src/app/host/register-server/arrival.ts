@@ -7,49 +7,49 @@ import { pause, type RegisterWay } from "../../client/registers/index.ts";
 import { Offers } from "./offers.ts";
 import { Walk } from "./walk.ts";
 
-/** Interval between two checks whether everything is here, milliseconds. */
-const lookMs = 20;
-/** After a committee was lost, the transfer ends once nothing has arrived for so long, milliseconds. */
-const lostMs = 30_000;
-/** Time for which a member that has answered counts as reachable, milliseconds. */
-const heardForMs = 5000;
+/** Interval between two checks whether the transfer is complete, milliseconds. */
+const pollMs = 20;
+/** After a committee was lost, the transfer ends once nothing has arrived for this long, milliseconds. */
+const idleTimeoutMs = 30_000;
+/** How long a member counts as reachable after it has responded, milliseconds. */
+const reachableForMs = 5000;
 
-/** Progress of a new server of registers. */
+/** Progress of a state transfer to a new register server. */
 export interface ArrivalProgress {
-  /** Number of registers and proposals taken over so far. */
+  /** Number of records and proposals transferred so far. */
   readonly taken: number;
-  /** Everything up to this key is here. */
+  /** Everything up to this key has been transferred. */
   readonly until: string;
 }
 
 /** Members of one committee. `needed` of them must have delivered everything. */
-interface Circle {
+interface SourceCommittee {
   readonly needed: number;
   readonly walks: readonly Walk[];
 }
 
 /**
- * Transfers the registers of a committee to a host that takes over from it. The members acknowledge nothing more in
- * that epoch, and for everything that they acknowledged, any quorum of them has an honest member that knows it. Names
- * become ready one after the other.
+ * State transfer: fetches the registers of a committee for a host that succeeds it. The members acknowledge nothing
+ * more in that epoch, and any quorum of them includes an honest member that knows each acknowledged write. Names become
+ * ready in key order.
  */
 export class Arrival {
   readonly #trust: TransferTrust;
   readonly #self: string;
   readonly #store: StateStore;
-  readonly #way: RegisterWay;
+  readonly #transport: RegisterWay;
   readonly #nowMs: () => number;
   readonly #stop = new AbortController();
-  /** Bound: two: the previous committee and the present one. */
-  readonly #circles: Circle[] = [];
-  /** Whether a committee was lost since the epoch in question. */
-  readonly #isLost: boolean;
-  #taken = 0;
-  #movedMs: number;
+  /** Bound: two, the previous committee and the current one. */
+  readonly #sources: SourceCommittee[] = [];
+  /** Whether a committee was lost since the source epoch. */
+  readonly #wasCommitteeLost: boolean;
+  #transferred = 0;
+  #lastProgressMs: number;
 
   /**
-   * `of`: the epoch whose committee is asked: an earlier one, or the present one if this member lost its disk. `hasOwn`:
-   * this host was a member too, and has everything that it acknowledged.
+   * `sourceEpoch`: the epoch whose committee is the source. It is an earlier one, or the current one if this member
+   * lost its disk. `wasMember`: this host was a member too, and has everything that it acknowledged.
    */
   constructor(options: {
     readonly trust: TransferTrust;
@@ -61,43 +61,44 @@ export class Arrival {
     readonly way: RegisterWay;
     readonly nowMs: () => number;
   }) {
-    const { trust, of, hasOwn } = options;
-    const committee = epochOf(trust.network, of);
-    if (committee === undefined) throw new CodedError("INTERNAL", `epoch ${of} is not known here`);
+    const { trust, of: sourceEpoch, hasOwn: wasMember } = options;
+    const committee = epochOf(trust.network, sourceEpoch);
+    if (committee === undefined)
+      throw new CodedError("INTERNAL", `epoch ${sourceEpoch} is unknown to this host`);
     this.#trust = trust;
     this.#self = options.self;
     this.#store = options.store;
-    this.#way = options.way;
+    this.#transport = options.way;
     this.#nowMs = options.nowMs;
-    this.#movedMs = options.nowMs();
-    this.#isLost = lineageOf(trust.network).some(
+    this.#lastProgressMs = options.nowMs();
+    this.#wasCommitteeLost = lineageOf(trust.network).some(
       ({ group, epoch, parent }) =>
-        group === trust.network.group && epoch > of && parent?.at.refounded !== undefined,
+        group === trust.network.group && epoch > sourceEpoch && parent?.at.refounded !== undefined,
     );
     setMaxListeners(0, this.#stop.signal);
-    // A single writer that lost its disk has nobody to ask.
+    // A sole writer that lost its disk has no source.
     const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self).length;
-    this.#ask(committee, Math.min(committee.quorum - Number(hasOwn), others));
-    if (of < trust.network.epoch) this.#askOwn();
+    this.#fetchFrom(committee, Math.min(committee.quorum - Number(wasMember), others));
+    if (sourceEpoch < trust.network.epoch) this.#fetchFromCurrent();
   }
 
   get progress(): ArrivalProgress {
-    const reached = this.#circles.map(({ needed, walks }) => {
+    const reached = this.#sources.map(({ needed, walks: scans }) => {
       if (needed === 0) return registerKeys.end;
-      const furthest = walks.map((walk) => walk.reached).sort((a, b) => compareText(b, a));
+      const furthest = scans.map((scan) => scan.reached).sort((a, b) => compareText(b, a));
       return furthest[needed - 1] ?? "";
     });
-    return { taken: this.#taken, until: reached.sort(compareText).at(-1) ?? "" };
+    return { taken: this.#transferred, until: reached.sort(compareText).at(-1) ?? "" };
   }
 
   stop(): void {
     this.#stop.abort();
   }
 
-  /** Resolves with true once everything is here and durable, or with false if the transfer was stopped. */
+  /** Resolves with true once everything is transferred and durable, or with false if the transfer was stopped. */
   async run(): Promise<boolean> {
     const { signal } = this.#stop;
-    while (!signal.aborted && !this.#isComplete) await pause(this.#way, lookMs, signal);
+    while (!signal.aborted && !this.#isComplete) await pause(this.#transport, pollMs, signal);
     const isComplete = !signal.aborted;
     this.stop();
     return isComplete;
@@ -105,44 +106,48 @@ export class Arrival {
 
   get #isComplete(): boolean {
     if (this.progress.until === registerKeys.end) return true;
-    if (!this.#isLost) return false;
-    if (this.#isCutOff) this.#movedMs = this.#nowMs();
-    return this.#nowMs() - this.#movedMs > lostMs;
+    if (!this.#wasCommitteeLost) return false;
+    if (this.#isCutOff) this.#lastProgressMs = this.#nowMs();
+    return this.#nowMs() - this.#lastProgressMs > idleTimeoutMs;
   }
 
-  /** Whether too few present members answer. Silence then says nothing about what they have. */
+  /** Whether too few current members respond. An idle transfer then does not mean that they have nothing more. */
   get #isCutOff(): boolean {
-    const { needed = 0, walks = [] } = this.#circles.at(-1) ?? {};
-    const isThere = ({ reached, heardMs }: Walk): boolean =>
-      reached === registerKeys.end || this.#nowMs() - heardMs < heardForMs;
-    return walks.filter(isThere).length < Math.min(needed, walks.length);
+    const { needed = 0, walks: scans = [] } = this.#sources.at(-1) ?? {};
+    const isReachable = ({ reached, heardMs }: Walk): boolean =>
+      reached === registerKeys.end || this.#nowMs() - heardMs < reachableForMs;
+    return scans.filter(isReachable).length < Math.min(needed, scans.length);
   }
 
-  #ask(committee: Network, needed: number): void {
+  #fetchFrom(committee: Network, needed: number): void {
     const { signal } = this.#stop;
-    const trail = {
-      ...{ committee, trust: this.#trust, store: this.#store, way: this.#way, signal },
+    const context = {
+      committee,
+      trust: this.#trust,
+      store: this.#store,
+      way: this.#transport,
+      signal,
       nowMs: this.#nowMs,
       offers: new Offers(this.#store, committee.faults.f),
       onTaken: (): void => {
-        this.#taken++;
-        this.#movedMs = this.#nowMs();
+        this.#transferred++;
+        this.#lastProgressMs = this.#nowMs();
       },
     };
     const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self);
-    const walks = others.map(({ index }) => new Walk(trail, Number(index)));
-    this.#circles.push({ needed, walks });
-    for (const walk of walks) void walk.run();
+    const scans = others.map(({ index }) => new Walk(context, Number(index)));
+    this.#sources.push({ needed, walks: scans });
+    for (const scan of scans) void scan.run();
   }
 
   /**
-   * Asks the present committee too. Old members drop their registers once a quorum of the present ones has everything,
-   * and are turned off some day. Present members answer once they have what was written before this epoch, also while
-   * they were away. So one honest one suffices, which is among f+1. In this epoch, the newcomer has acknowledged nothing
-   * yet.
+   * Fetches from the current committee too. Old members drop their registers once a quorum of the current ones has
+   * everything, and are eventually shut down. Current members respond only once they have every write from before this
+   * epoch, including those that they missed while offline. So one honest member suffices, and f+1 include one. The new
+   * writer has acknowledged nothing in this epoch yet.
    */
-  #askOwn(): void {
+  #fetchFromCurrent(): void {
     const { network } = this.#trust;
-    this.#ask(network, network.faults.f + 1);
+    this.#fetchFrom(network, network.faults.f + 1);
   }
 }

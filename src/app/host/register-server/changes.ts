@@ -1,6 +1,6 @@
-/** Requests that wait until a register changes. */
+/** Long polls that wait until a register changes. */
 export class Changes {
-  /** Bound: one per request that waits for a change; `waiters.ts` of the gateway bounds these. */
+  /** Bound: one per waiting request; the gateway's `Waiters` limit their number. */
   readonly #waiting = new Map<string, Set<() => void>>();
 
   notify(name: string): void {

@@ -1,18 +1,15 @@
 import type { StateStore } from "../../../io/ports/index.ts";
 
 /**
- * Makes writes to a store durable. Writes that arrive during a sync share the next one. Once a sync has failed, all
- * later ones fail too.
+ * Group commit: makes writes to a store durable. Writes that arrive during a sync share the next one. Once a sync has
+ * failed, all later ones fail too.
  */
 export class Commits {
   readonly #store: Pick<StateStore, "flushed">;
   #running: Promise<void> = Promise.resolve();
   #next: Promise<void> | undefined;
-  /**
-   * Name → sync that makes its last write durable. Bound: names that are being written to disk, at most one per running
-   * request.
-   */
-  readonly #fresh = new Map<string, Promise<void>>();
+  /** Name → the sync that makes its last write durable. Bound: at most one per running request. */
+  readonly #unsynced = new Map<string, Promise<void>>();
 
   constructor(store: Pick<StateStore, "flushed">) {
     this.#store = store;
@@ -28,16 +25,16 @@ export class Commits {
     return this.#next;
   }
 
-  /** Does the same after a write to a name. Until then, {@link settled} waits for that name. */
+  /** Syncs after a write to a name. Until then, {@link settled} waits for that name. */
   async syncFor(name: string): Promise<void> {
     const synced = this.sync();
-    this.#fresh.set(name, synced);
+    this.#unsynced.set(name, synced);
     await synced;
-    if (this.#fresh.get(name) === synced) this.#fresh.delete(name);
+    if (this.#unsynced.get(name) === synced) this.#unsynced.delete(name);
   }
 
   /** Resolves when everything that can be read under a name is durable. */
   async settled(name: string): Promise<void> {
-    await this.#fresh.get(name);
+    await this.#unsynced.get(name);
   }
 }

@@ -5,61 +5,61 @@ import type { StateStore } from "../../../io/ports/index.ts";
 /** A value that members of a committee offer under a key. Members with exactly the same value share one offer. */
 export interface Offer extends InventoryEntry {
   readonly by: Set<number>;
-  /** Whether this value or a later one is stored here. */
+  /** Whether this value or a later one is stored locally. */
   isHere: boolean;
-  /** Set while a walk is fetching the value. Resolves when that is done, or takes too long. */
+  /** Set while a scan is fetching the value. Resolves when the fetch ends or takes too long. */
   coming: Promise<void> | undefined;
 }
 
 /**
- * Offers in one generation. Members are asked in parallel, so their offers are remembered for one or two generations.
+ * Offers in one generation. Members are scanned in parallel, so their offers are remembered for one or two generations.
  * An offer that comes later counts as new.
  */
-const remembered = 4 * limits.registersListedMax;
+const offersPerGeneration = 4 * limits.registersListedMax;
 
 /** The latest offers of one committee. */
 export class Offers {
   readonly #store: StateStore;
   readonly #f: number;
-  /** Bound: `remembered` (16 384) offers; then they become `#old`. */
+  /** Bound: `offersPerGeneration` (16 384) offers; then they become `#old`. */
   #young = new Map<string, Offer>();
   /** Bound: the previous generation of `#young`, which the next one replaces. */
   #old = new Map<string, Offer>();
 
-  /** `f`: number of members that may lie. */
+  /** `f`: number of members that may be Byzantine. */
   constructor(store: StateStore, f: number) {
     this.#store = store;
     this.#f = f;
   }
 
-  take(member: number, stock: InventoryEntry): Offer {
-    const name = nameOf(stock);
-    const known = this.#young.get(name) ?? this.#old.get(name);
-    if (known !== undefined) {
-      known.by.add(member);
-      return known;
+  take(member: number, entry: InventoryEntry): Offer {
+    const id = offerKey(entry);
+    const existing = this.#young.get(id) ?? this.#old.get(id);
+    if (existing !== undefined) {
+      existing.by.add(member);
+      return existing;
     }
-    if (this.#young.size >= remembered) {
+    if (this.#young.size >= offersPerGeneration) {
       this.#old = this.#young;
       this.#young = new Map();
     }
-    const isHere = hasAsLate(this.#store, stock);
-    const offer = { ...stock, by: new Set([member]), isHere, coming: undefined };
-    this.#young.set(name, offer);
+    const isHere = hasAsLate(this.#store, entry);
+    const offer = { ...entry, by: new Set([member]), isHere, coming: undefined };
+    this.#young.set(id, offer);
     return offer;
   }
 
-  /** Whether more members than may lie have exactly this value. */
+  /** Whether more than f members have exactly this value, so that an honest one does. */
   isVouched(key: string, sum: Digest): boolean {
-    const name = nameOf({ key, sum });
-    const offer = this.#young.get(name) ?? this.#old.get(name);
+    const id = offerKey({ key, sum });
+    const offer = this.#young.get(id) ?? this.#old.get(id);
     return offer !== undefined && offer.by.size > this.#f;
   }
 }
 
-const nameOf = ({ key, sum }: Pick<InventoryEntry, "key" | "sum">): string => `${key} ${sum}`;
+const offerKey = ({ key, sum }: Pick<InventoryEntry, "key" | "sum">): string => `${key} ${sum}`;
 
-/** Whether a key holds a past record. Its owner may have dropped that meanwhile, so nobody waits for it. */
+/** Whether a key holds a past record. The member may have dropped it meanwhile, so no scan waits for it. */
 export function isHistory({ key }: Pick<InventoryEntry, "key">): boolean {
   return key.startsWith(registerKeys.from("")) && key.includes("!o");
 }

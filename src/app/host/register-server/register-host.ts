@@ -18,60 +18,60 @@ import { Changes } from "./changes.ts";
 import { Commits } from "./commits.ts";
 import { Periods } from "./periods.ts";
 
-/** Number and key of a writer in its epoch. */
+/** Index and key of a writer in its epoch. */
 export interface RegisterSeat {
   readonly author: number;
   /** Its key of this epoch, with which it also cosigns checkpoints. */
   readonly signer: Signer;
 }
 
-/** Keys removed in one step when registers are given up. */
-const removedAtOnce = 4096;
+/** Keys deleted in one step while the registers are removed. */
+const removalBatchSize = 4096;
 const epochOver = fail("OTHER_EPOCH", "the epoch has ended meanwhile");
 
-type Aside = <T>(work: () => Promise<T>) => Promise<T>;
+type LowPriorityRunner = <T>(work: () => Promise<T>) => Promise<T>;
 
-/** The registers of a host in all epochs. A writer serves them to clients, and later to writers that take over. */
+/** The registers of a host in all epochs. A writer serves them to clients, and later to the writers that succeed it. */
 export class RegisterDesk {
   readonly #store: StateStore;
   readonly #verifier: Verifier;
   readonly #node: Signer;
-  readonly #way: RegisterWay;
+  readonly #transport: RegisterWay;
   readonly #nowMs: () => number;
   readonly #mayWrite: TransferTrust["mayWrite"];
-  readonly #commits: Commits;
+  readonly #groupCommit: Commits;
   readonly #periods: Periods;
-  readonly #changes = new Changes();
-  readonly #aside: Aside;
+  readonly #changeWaiters = new Changes();
+  readonly #runLowPriority: LowPriorityRunner;
   #network: Network | undefined;
   #server: RegisterServer | undefined;
   /** Fetches registers that this host needs before it can serve them. */
-  #arrival: Arrival | undefined;
-  /** Fetches what it missed while it served on. */
-  #filling: Arrival | undefined;
-  #arriving: Promise<void> = Promise.resolve();
+  #transfer: Arrival | undefined;
+  /** Fetches the writes that this host missed while it stayed a writer. */
+  #backfill: Arrival | undefined;
+  #transferring: Promise<void> = Promise.resolve();
   #removing: Promise<void> = Promise.resolve();
 
   constructor(options: {
     readonly store: StateStore;
     readonly verifier: Verifier;
-    /** The host's own key. It signs answers to hosts that take over. */
+    /** The host's node key. It signs the responses of a state transfer. */
     readonly node: Signer;
     readonly way: RegisterWay;
     readonly nowMs: () => number;
-    /** Whether the present policy permits a write. */
+    /** Whether the current policy permits a write. */
     readonly mayWrite: TransferTrust["mayWrite"];
-    /** Runs what takes long, such as a list, when other work leaves room. Default: at once. */
-    readonly aside?: Aside;
+    /** Runs long work, such as a listing, at low priority. By default it runs at once. */
+    readonly aside?: LowPriorityRunner;
   }) {
     this.#store = options.store;
     this.#verifier = options.verifier;
     this.#node = options.node;
-    this.#way = options.way;
+    this.#transport = options.way;
     this.#nowMs = options.nowMs;
     this.#mayWrite = options.mayWrite;
-    this.#aside = options.aside ?? ((work) => work());
-    this.#commits = new Commits(options.store);
+    this.#runLowPriority = options.aside ?? ((work) => work());
+    this.#groupCommit = new Commits(options.store);
     this.#periods = new Periods(options.store, options.node.publicKey);
   }
 
@@ -85,152 +85,156 @@ export class RegisterDesk {
     return this.#periods.all.at(-1)?.isReady === true;
   }
 
-  /** Whether the host also has what it missed before this epoch, while others stored it. New writers may rely on it. */
+  /** Whether the host also has the writes that it missed before this epoch. If so, new writers may rely on it. */
   get isWhole(): boolean {
     return this.isReady && this.#periods.whole >= (this.#network?.epoch ?? 0);
   }
 
   /** Progress of the transfer from earlier writers, while there is one. */
   get progress(): ArrivalProgress | undefined {
-    return this.#arrival?.progress;
+    return this.#transfer?.progress;
   }
 
   /**
-   * Enters an epoch, with a `seat` if the host is one of its writers. The host acknowledges nothing more in the
-   * previous epoch, and that is durable when this resolves. `isWhole`: the disk has lost nothing.
+   * Enters an epoch, with a `writer` identity if the host is in its committee. The host acknowledges nothing more in
+   * the previous epoch, and that is durable when this resolves. `isIntact`: the disk has lost nothing.
    */
   async enter(
     network: Network,
     { seat, isWhole }: { readonly seat?: RegisterSeat | undefined; readonly isWhole: boolean },
   ): Promise<void> {
     this.#server = undefined;
-    await this.#leaveArrival();
+    await this.#stopTransfers();
     await this.#removing;
     if (this.#periods.isGivingUp) await this.#remove();
     this.#network = network;
     this.#periods.enter(network, isWhole);
-    await this.#commits.sync();
+    await this.#groupCommit.sync();
     if (seat !== undefined) {
-      const of = { view: this.#store, verifier: this.#verifier, mayWrite: this.#mayWrite };
-      this.#server = new RegisterServer({ network, ...seat, ...of });
+      const deps = { view: this.#store, verifier: this.#verifier, mayWrite: this.#mayWrite };
+      this.#server = new RegisterServer({ network, ...seat, ...deps });
     }
-    // A disk error ends the host anyway.
-    this.#arriving = this.#arrive(network).catch(() => undefined);
+    // A disk error stops the host anyway.
+    this.#transferring = this.#fetchMissing(network).catch(() => undefined);
   }
 
   // ── transfer from earlier writers ──
 
   /**
-   * Fetches missing registers, oldest period first. Periods that are over count too: later writers ask this host for
-   * them, and it may have to ask later writers.
+   * Fetches missing registers, oldest period first. Past periods count too: later writers fetch them from this host,
+   * which may itself have to fetch them from later writers.
    */
-  async #arrive(network: Network): Promise<void> {
+  async #fetchMissing(network: Network): Promise<void> {
     const trust = { network, verifier: this.#verifier, mayWrite: this.#mayWrite };
     const self = this.#node.publicKey;
-    const of = { trust, self, store: this.#store, way: this.#way, nowMs: this.#nowMs };
+    const options = { trust, self, store: this.#store, way: this.#transport, nowMs: this.#nowMs };
     for (const period of this.#periods.all) {
       if (period.isReady) continue;
-      this.#arrival = new Arrival({ ...of, of: period.of, hasOwn: false });
-      if (!(await this.#arrival.run())) return;
-      this.#arrival = undefined;
+      this.#transfer = new Arrival({ ...options, of: period.of, hasOwn: false });
+      if (!(await this.#transfer.run())) return;
+      this.#transfer = undefined;
       this.#periods.complete(period);
-      await this.#commits.sync();
+      await this.#groupCommit.sync();
     }
     if (this.#server === undefined) return;
-    const missedIn = this.#periods.missedIn(network);
-    if (missedIn !== undefined) {
-      this.#filling = new Arrival({ ...of, of: missedIn, hasOwn: true });
-      if (!(await this.#filling.run())) return;
+    const missedEpoch = this.#periods.missedIn(network);
+    if (missedEpoch !== undefined) {
+      this.#backfill = new Arrival({ ...options, of: missedEpoch, hasOwn: true });
+      if (!(await this.#backfill.run())) return;
     }
     this.#periods.completeUntil(network.epoch);
-    await this.#commits.sync();
+    await this.#groupCommit.sync();
   }
 
-  async #leaveArrival(): Promise<void> {
-    this.#arrival?.stop();
-    this.#filling?.stop();
-    await this.#arriving;
-    this.#arrival = undefined;
-    this.#filling = undefined;
+  async #stopTransfers(): Promise<void> {
+    this.#transfer?.stop();
+    this.#backfill?.stop();
+    await this.#transferring;
+    this.#transfer = undefined;
+    this.#backfill = undefined;
   }
 
-  /** Whether a name can be served. During the last transfer, names that have arrived are served already. */
-  #isHere(name: string): boolean {
+  /** Whether a name can be served. During the last transfer, each name is served as soon as it has arrived. */
+  #canServe(name: string): boolean {
     if (this.isReady) return true;
     const isLastOne = this.#periods.all.filter(({ isReady }) => !isReady).length === 1;
-    return isLastOne && (this.#arrival?.progress.until ?? "") > registerKeys.after(name);
+    return isLastOne && (this.#transfer?.progress.until ?? "") > registerKeys.after(name);
   }
 
   // ── requests ──
 
   /**
-   * Answers a request. With `wait`, first waits until the register holds another record than `known`. Faults:
+   * Responds to a request. With `wait`, first waits until the register holds a record other than `known`. Faults:
    * MALFORMED_*, NOT_A_WRITER, NOT_READY, OTHER_EPOCH, BEHIND, and those of {@link RegisterServer.handle}.
    */
   async answer(
     wire: Uint8Array,
     wait?: { readonly ms: number; readonly signal?: AbortSignal; readonly known?: Digest },
   ): Promise<Result<Uint8Array>> {
-    const request = decodeRequest(wire);
-    if (!request.ok) return request;
-    const asked = request.value;
-    if (asked.kind === "inventory" || asked.kind === "fetch")
-      return this.#aside(async () => this.#give(asked));
-    const refusal = this.#refusal(asked);
+    const decoded = decodeRequest(wire);
+    if (!decoded.ok) return decoded;
+    const request = decoded.value;
+    if (request.kind === "inventory" || request.kind === "fetch")
+      return this.#runLowPriority(async () => this.#serveTransfer(request));
+    const refusal = this.#checkRequest(request);
     if (refusal !== undefined) return refusal;
     const server = defined(this.#server, "it is a writer");
-    const name = nameOf(asked);
+    const name = registerName(request);
     if (wait !== undefined && name !== undefined)
-      await this.#changes.until(name, () => this.#idOf(name) !== wait.known, wait);
-    const said =
+      await this.#changeWaiters.until(name, () => this.#currentRecordId(name) !== wait.known, wait);
+    const response =
       name === undefined
-        ? await this.#aside(() => this.#handle(server, asked, name))
-        : await this.#handle(server, asked, name);
-    if (!said.ok) return said;
-    const [reply] = server.sign([said.value]);
+        ? await this.#runLowPriority(() => this.#handle(server, request, name))
+        : await this.#handle(server, request, name);
+    if (!response.ok) return response;
+    const [reply] = server.sign([response.value]);
     return ok(defined(reply, "one reply"));
   }
 
-  /** Answers many requests, and signs the answers together. */
+  /** Responds to a batch of requests, with one batch signature. */
   async answerMany(wires: readonly Uint8Array[]): Promise<readonly Result<Uint8Array>[]> {
     const server = this.#server;
-    const all = await Promise.all(
+    const results = await Promise.all(
       wires.map(async (wire): Promise<Result<Unsigned>> => {
-        const request = decodeRequest(wire);
-        if (!request.ok) return request;
-        const asked = request.value;
-        const isShort = nameOf(asked) !== undefined && asked.kind !== "past";
-        const refusal = isShort ? this.#refusal(asked) : fail("BAD_REQUEST", "send this alone");
+        const decoded = decodeRequest(wire);
+        if (!decoded.ok) return decoded;
+        const request = decoded.value;
+        const isShort = registerName(request) !== undefined && request.kind !== "past";
+        const refusal = isShort
+          ? this.#checkRequest(request)
+          : fail("BAD_REQUEST", "send this alone");
         if (refusal !== undefined) return refusal;
-        return this.#handle(defined(server, "it is a writer"), asked, nameOf(asked));
+        return this.#handle(defined(server, "it is a writer"), request, registerName(request));
       }),
     );
-    let room = limits.registerPageBytes;
-    const fitting = all.map((one) => {
-      if (!one.ok) return one;
-      room -= one.value.body?.length ?? 0;
-      return room > 0 ? one : fail("BUSY", "the answers together are too long; ask again");
+    let bytesLeft = limits.registerPageBytes;
+    const fitting = results.map((result) => {
+      if (!result.ok) return result;
+      bytesLeft -= result.value.body?.length ?? 0;
+      return bytesLeft > 0 ? result : fail("BUSY", "the answers together are too long; ask again");
     });
-    const said = fitting.flatMap((one) => (one.ok ? [one.value] : []));
-    const replies = said.length === 0 ? [] : (server?.sign(said) ?? []);
-    return fitting.map((one) => (one.ok ? ok(defined(replies.shift(), "a reply each")) : one));
+    const unsigned = fitting.flatMap((result) => (result.ok ? [result.value] : []));
+    const replies = unsigned.length === 0 ? [] : (server?.sign(unsigned) ?? []);
+    return fitting.map((result) =>
+      result.ok ? ok(defined(replies.shift(), "a reply each")) : result,
+    );
   }
 
-  #refusal(asked: RegisterRequest): Result<never> | undefined {
+  #checkRequest(request: RegisterRequest): Result<never> | undefined {
     const { epoch = 0 } = this.#network ?? {};
     // Even if this host is no longer a writer, the client learns that there is a new committee.
-    if (asked.epoch < epoch) return fail("OTHER_EPOCH", `the network is in epoch ${epoch}`);
-    if (asked.epoch > epoch) return fail("BEHIND", `this host is still in epoch ${epoch}`);
+    if (request.epoch < epoch) return fail("OTHER_EPOCH", `the network is in epoch ${epoch}`);
+    if (request.epoch > epoch) return fail("BEHIND", `this host is still in epoch ${epoch}`);
     if (this.#server === undefined)
       return fail("NOT_A_WRITER", "this host is no writer of the network; ask those that are");
-    const name = nameOf(asked);
-    const isHere = name === undefined ? this.isReady : this.#isHere(name);
-    return isHere
+    const name = registerName(request);
+    const canServe = name === undefined ? this.isReady : this.#canServe(name);
+    return canServe
       ? undefined
       : fail("NOT_READY", "this writer is new and is still fetching registers from the others");
   }
 
-  #idOf(name: string): Digest | undefined {
+  #currentRecordId(name: string): Digest | undefined {
     const stored = this.#store.get(registerKeys.newest(name));
     return stored && idIn(stored);
   }
@@ -244,30 +248,38 @@ export class RegisterDesk {
     if (server !== this.#server) return epochOver;
     const handled = server.handle(request);
     if (!handled.ok) return handled;
-    const { writes, said } = handled.value;
+    const { writes, said: response } = handled.value;
     if (name !== undefined && writes.size > 0) {
       this.#store.write(writes);
-      await this.#commits.syncFor(name);
-      this.#changes.notify(name);
-    } else if (name === undefined) await this.#commits.sync();
-    else await this.#commits.settled(name);
+      await this.#groupCommit.syncFor(name);
+      this.#changeWaiters.notify(name);
+    } else if (name === undefined) await this.#groupCommit.sync();
+    else await this.#groupCommit.settled(name);
     // A request is acknowledged in its own epoch, or not at all.
-    return server === this.#server ? ok(said) : epochOver;
+    return server === this.#server ? ok(response) : epochOver;
   }
 
   /** Transfers registers to writers of a later epoch, or to a fellow writer that lost its disk. */
-  #give(request: Extract<RegisterRequest, { kind: "inventory" | "fetch" }>): Result<Uint8Array> {
+  #serveTransfer(
+    request: Extract<RegisterRequest, { kind: "inventory" | "fetch" }>,
+  ): Result<Uint8Array> {
     const network = this.#network;
-    const { epoch, of } = request;
+    const { epoch, of: sourceEpoch } = request;
     const isSelf = ({ nodeKey }: { nodeKey: string }): boolean => nodeKey === this.#node.publicKey;
-    const author = network && epochOf(network, of)?.writers.find(isSelf)?.index;
-    const period = this.#periods.covering(of);
-    if (network === undefined || author === undefined || period === undefined || of > epoch)
-      return fail("NOT_FOUND", `this host was not a writer in epoch ${of}`);
-    // This host must have left the epoch in question. Then it acknowledges nothing there that the asker would miss.
+    const author = network && epochOf(network, sourceEpoch)?.writers.find(isSelf)?.index;
+    const period = this.#periods.covering(sourceEpoch);
+    if (
+      network === undefined ||
+      author === undefined ||
+      period === undefined ||
+      sourceEpoch > epoch
+    )
+      return fail("NOT_FOUND", `this host was not a writer in epoch ${sourceEpoch}`);
+    // This host must have left the source epoch. Otherwise it could still acknowledge a write that the requester
+    // misses.
     if (network.epoch < epoch)
       return fail("BEHIND", `this host is still in epoch ${network.epoch}`);
-    if (!period.isReady || (of === network.epoch && !this.isWhole))
+    if (!period.isReady || (sourceEpoch === network.epoch && !this.isWhole))
       return fail("NOT_READY", "this host is still fetching registers itself");
     const { group } = network;
     return ok(answerTransfer(this.#store, request, { group, author, signer: this.#node }));
@@ -275,11 +287,11 @@ export class RegisterDesk {
 
   // ── removal ──
 
-  /** Removes all registers. The host is no longer a writer, and others have them. */
+  /** Removes all registers. The host is no longer a writer, and later writers have them. */
   async giveUp(): Promise<void> {
     if (this.#server !== undefined || this.#periods.all.length === 0) return;
-    await this.#leaveArrival();
-    // From here on, no host gets a part that it would take for the whole, even if the removal is interrupted.
+    await this.#stopTransfers();
+    // From now on no host can fetch a part and mistake it for the whole, even if the removal is interrupted.
     this.#periods.giveUp(false);
     this.#removing = this.#remove();
     await this.#removing;
@@ -290,9 +302,9 @@ export class RegisterDesk {
     await this.#store.flushed();
     for (const range of [registerKeys, registerKeys.accounts])
       for (;;) {
-        const some = [...this.#store.range({ ...range, limit: removedAtOnce })];
-        if (some.length === 0) break;
-        this.#store.write(some.map(([key]) => [key, undefined]));
+        const entries = [...this.#store.range({ ...range, limit: removalBatchSize })];
+        if (entries.length === 0) break;
+        this.#store.write(entries.map(([key]) => [key, undefined]));
         await this.#store.flushed();
       }
     this.#periods.giveUp(true);
@@ -301,11 +313,11 @@ export class RegisterDesk {
 
   async stop(): Promise<void> {
     this.#server = undefined;
-    await this.#leaveArrival();
+    await this.#stopTransfers();
   }
 }
 
-function nameOf(request: RegisterRequest): string | undefined {
+function registerName(request: RegisterRequest): string | undefined {
   if (request.kind === "prepare") return request.proposal.name;
   if (request.kind === "write") return request.record.name;
   return request.kind === "read" || request.kind === "past" ? request.name : undefined;

@@ -21,19 +21,19 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import { pause, type RegisterWay } from "../../client/registers/index.ts";
 import { isHistory, type Offer, type Offers } from "./offers.ts";
 
-/** Time limit for one answer, milliseconds. */
+/** Timeout of one response, milliseconds. */
 const timeoutMs = 20_000;
-/** After this time, other walks may fetch the same values, milliseconds. */
+/** After this time, other scans may fetch the same values, milliseconds. */
 const hedgeMs = 3000;
-const againMs = 500;
-/** Certificates verified before other work gets its turn. */
-const verifiedAtOnce = 32;
+const retryMs = 500;
+/** Certificates verified before the scan yields to the event loop. */
+const verificationsPerYield = 32;
 
-type About =
-  | Pick<Extract<RegisterRequest, { kind: "inventory" }>, "kind" | "of" | "after">
-  | Pick<Extract<RegisterRequest, { kind: "fetch" }>, "kind" | "of" | "keys">;
+type TransferQuery =
+  | Omit<Extract<RegisterRequest, { kind: "inventory" }>, "epoch" | "nonce">
+  | Omit<Extract<RegisterRequest, { kind: "fetch" }>, "epoch" | "nonce">;
 
-/** What the walks through the members of one committee share. */
+/** What the scans of all members of one committee share. */
 export interface Trail {
   readonly committee: Network;
   readonly trust: TransferTrust;
@@ -45,170 +45,173 @@ export interface Trail {
   readonly nowMs: () => number;
 }
 
-/** What a member says that is there, but has nothing to hand over now. */
-const refusals: readonly unknown[] = ["NOT_READY", "NOT_FOUND", "BEHIND", "BUSY"];
+/** Codes of a member that is reachable, but has nothing to transfer now. */
+const refusalCodes: readonly unknown[] = ["NOT_READY", "NOT_FOUND", "BEHIND", "BUSY"];
 
 /**
- * Walks through everything that one member has, page by page. It continues only once all values of a page are here,
- * whichever walk fetched them. So a member that offers values and does not deliver them holds up only its own walk.
+ * Scans one member's inventory, page by page. It continues only once all values of a page are stored locally, whichever
+ * scan fetched them. So a member that offers values and does not deliver them delays only its own scan.
  */
 export class Walk {
-  readonly #trail: Trail;
+  readonly #context: Trail;
   readonly #member: number;
   #isSlow = false;
-  /** Everything that the member has up to this key is here and durable. */
+  /** Everything that the member has up to this key is durably stored on this host. */
   reached = "";
-  /** When the member last answered or refused, milliseconds. */
+  /** When the member last responded or refused, milliseconds. */
   heardMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(trail: Trail, member: number) {
-    this.#trail = trail;
+  constructor(context: Trail, member: number) {
+    this.#context = context;
     this.#member = member;
   }
 
   async run(): Promise<void> {
-    const { way, signal, store } = this.#trail;
+    const { way, signal, store } = this.#context;
     while (!signal.aborted && this.reached !== registerKeys.end) {
       try {
         const { items, until } = await this.#inventory();
-        this.heardMs = this.#trail.nowMs();
-        const offers = items.map((stock) => this.#trail.offers.take(this.#member, stock));
-        if (await this.#bring(offers)) {
+        this.heardMs = this.#context.nowMs();
+        const offers = items.map((entry) => this.#context.offers.take(this.#member, entry));
+        if (await this.#fetchMissing(offers)) {
           await store.flushed();
           this.reached = until ?? registerKeys.end;
           continue;
         }
       } catch (error) {
-        // The member is not ready, keeps nothing of that epoch any more, or lies. It is asked again.
-        if (refusals.includes((error as { code?: unknown }).code))
-          this.heardMs = this.#trail.nowMs();
+        // The member is not ready, keeps nothing of that epoch any more, or is faulty. The scan retries.
+        if (refusalCodes.includes((error as { code?: unknown }).code))
+          this.heardMs = this.#context.nowMs();
       }
-      await pause(way, againMs, signal);
+      await pause(way, retryMs, signal);
     }
   }
 
-  async #ask(about: About, signal: AbortSignal): Promise<Uint8Array> {
-    const { committee, trust, way } = this.#trail;
+  async #request(query: TransferQuery, signal: AbortSignal): Promise<Uint8Array> {
+    const { committee, trust, way } = this.#context;
     const server = committee.writers[this.#member];
     if (server === undefined)
       throw new CodedError("INTERNAL", `there is no writer ${this.#member}`);
     const { group, epoch } = trust.network;
-    const question = { group, epoch, nonce: way.nonce() };
-    const request = encodeRequest({ ...question, ...about });
+    const binding = { group, epoch, nonce: way.nonce() };
+    const request = encodeRequest({ ...binding, ...query });
     const reply = decodeReply(await way.ask(server, request, { signal, isLong: true }));
-    const by = { key: server.nodeKey, verifier: trust.verifier };
-    if (!reply.ok || reply.value.body === undefined || !isAnswerTo(question, reply.value, by))
-      throw new CodedError("WRONG_ANSWER", `${server.name} gave an answer that does not verify`);
+    const signedBy = { key: server.nodeKey, verifier: trust.verifier };
+    if (!reply.ok || reply.value.body === undefined || !isAnswerTo(binding, reply.value, signedBy))
+      throw new CodedError("WRONG_ANSWER", `${server.name} sent a response that does not verify`);
     return reply.value.body;
   }
 
   /** Runs `work`, and aborts it after {@link timeoutMs} or when the transfer ends. */
-  async #patiently<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const { way, signal } = this.#trail;
+  async #withTimeout<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const { way, signal } = this.#context;
     const stop = new AbortController();
-    const callOff = (): void => stop.abort();
-    signal.addEventListener("abort", callOff, { signal: stop.signal });
-    const settled = way.later(timeoutMs, callOff);
+    const abort = (): void => stop.abort();
+    signal.addEventListener("abort", abort, { signal: stop.signal });
+    const cancelTimer = way.later(timeoutMs, abort);
     try {
       return await work(stop.signal);
     } finally {
-      settled();
-      callOff();
+      cancelTimer();
+      abort();
     }
   }
 
   async #inventory(): Promise<Page<InventoryEntry>> {
-    const [of, after] = [this.#trail.committee.epoch, this.reached];
-    const body = await this.#patiently((signal) =>
-      this.#ask({ kind: "inventory", of, after }, signal),
+    const [sourceEpoch, after] = [this.#context.committee.epoch, this.reached];
+    const body = await this.#withTimeout((signal) =>
+      this.#request({ kind: "inventory", of: sourceEpoch, after }, signal),
     );
     const page = read(body, pageShape(stockShape), "inventory");
-    if (!page.ok || !isSound(page.value, after))
+    if (!page.ok || !isValidPage(page.value, after))
       throw new CodedError("WRONG_ANSWER", "the inventory is malformed");
     return page.value;
   }
 
   /**
-   * Fetches the offered values that are missing from this member, and waits for those that another walk is fetching.
-   * Returns whether all of them are here.
+   * Fetches the missing values from this member, and waits for those that another scan is fetching. Returns whether all
+   * of them are stored.
    */
-  async #bring(offers: readonly Offer[]): Promise<boolean> {
-    const asked = new Set<Offer>();
-    const isOpen = (one: Offer): boolean => !one.isHere && !asked.has(one);
-    for (let open = offers; !this.#trail.signal.aborted; ) {
-      open = open.filter(isOpen);
-      if (open.length === 0) break;
-      const some = this.#shareOf(open.filter(({ coming }) => coming === undefined));
-      for (const one of some) asked.add(one);
-      if (some.length > 0) await this.#fetch(some);
-      else await Promise.race(new Set(open.map(({ coming }) => coming)));
+  async #fetchMissing(offers: readonly Offer[]): Promise<boolean> {
+    const requested = new Set<Offer>();
+    const isMissing = (offer: Offer): boolean => !offer.isHere && !requested.has(offer);
+    for (let missing = offers; !this.#context.signal.aborted; ) {
+      missing = missing.filter(isMissing);
+      if (missing.length === 0) break;
+      const share = this.#ownShare(missing.filter(({ coming }) => coming === undefined));
+      for (const offer of share) requested.add(offer);
+      if (share.length > 0) await this.#fetch(share);
+      else await Promise.race(new Set(missing.map(({ coming }) => coming)));
     }
     return offers.every(({ isHere }) => isHere);
   }
 
-  /** Each member is asked for another part first, so that they share the work. */
-  #shareOf(free: readonly Offer[]): readonly Offer[] {
-    const from = Math.floor((free.length * this.#member) / this.#trail.committee.writers.length);
-    return free.slice(from, from + limits.registersFetchedMax);
+  /** Each scan starts at a different offset, so that the members share the work. */
+  #ownShare(unclaimed: readonly Offer[]): readonly Offer[] {
+    const from = Math.floor(
+      (unclaimed.length * this.#member) / this.#context.committee.writers.length,
+    );
+    return unclaimed.slice(from, from + limits.registersFetchedMax);
   }
 
   async #fetch(offers: readonly Offer[]): Promise<void> {
-    const { way } = this.#trail;
-    const over = new AbortController();
-    const late = pause(way, hedgeMs, over.signal).then(() => {
-      this.#isSlow ||= !over.signal.aborted;
-      for (const one of offers) if (one.coming === late) one.coming = undefined;
+    const { way } = this.#context;
+    const finished = new AbortController();
+    const claim = pause(way, hedgeMs, finished.signal).then(() => {
+      this.#isSlow ||= !finished.signal.aborted;
+      for (const offer of offers) if (offer.coming === claim) offer.coming = undefined;
     });
-    if (!this.#isSlow) for (const one of offers) one.coming = late;
+    if (!this.#isSlow) for (const offer of offers) offer.coming = claim;
     try {
-      await this.#patiently((signal) => this.#fetchAll(offers, signal));
+      await this.#withTimeout((signal) => this.#fetchAll(offers, signal));
     } finally {
-      over.abort();
-      await late;
+      finished.abort();
+      await claim;
     }
   }
 
   async #fetchAll(offers: readonly Offer[], signal: AbortSignal): Promise<void> {
-    const of = this.#trail.committee.epoch;
-    const rest = new Map(offers.map((one) => [one.key, one]));
-    while (rest.size > 0) {
-      const about = { kind: "fetch", of, keys: [...rest.keys()] } as const;
-      const found = read(await this.#ask(about, signal), fetchedShape, "registers");
-      const before = rest.size;
-      if (found.ok) await this.#take(found.value, rest);
-      // An answer without any of the requested values is the last one.
-      if (rest.size === before) break;
+    const sourceEpoch = this.#context.committee.epoch;
+    const remaining = new Map(offers.map((offer) => [offer.key, offer]));
+    while (remaining.size > 0) {
+      const query: TransferQuery = { kind: "fetch", of: sourceEpoch, keys: [...remaining.keys()] };
+      const fetched = read(await this.#request(query, signal), fetchedShape, "registers");
+      const before = remaining.size;
+      if (fetched.ok) await this.#store(fetched.value, remaining);
+      // Stop if a response has none of the requested values.
+      if (remaining.size === before) break;
     }
-    for (const one of rest.values()) one.isHere ||= isHistory(one);
+    for (const offer of remaining.values()) offer.isHere ||= isHistory(offer);
   }
 
-  async #take(
-    given: readonly (readonly [string, Uint8Array])[],
-    rest: Map<string, Offer>,
+  async #store(
+    values: readonly (readonly [string, Uint8Array])[],
+    remaining: Map<string, Offer>,
   ): Promise<void> {
-    const { store, trust, way, offers, signal, onTaken } = this.#trail;
+    const { store, trust, way, offers, signal, onTaken } = this.#context;
     let verified = 0;
-    for (const [key, stored] of given) {
-      const offer = rest.get(key);
-      if (offer === undefined || !rest.delete(key)) continue;
+    for (const [key, stored] of values) {
+      const offer = remaining.get(key);
+      if (offer === undefined || !remaining.delete(key)) continue;
       const isVouched = offers.isVouched(key, sumOf(stored));
-      const taken = admit(store, { key, stored, isVouched }, trust);
-      if (taken !== undefined) {
-        store.write(taken.writes);
+      const admitted = admit(store, { key, stored, isVouched }, trust);
+      if (admitted !== undefined) {
+        store.write(admitted.writes);
         // The member may have delivered an older value than it offered.
-        offer.isHere ||= !isLater(offer.at, taken.at);
-        if (taken.writes.size > 0) onTaken();
+        offer.isHere ||= !isLater(offer.at, admitted.at);
+        if (admitted.writes.size > 0) onTaken();
       }
-      if (!isVouched && ++verified % verifiedAtOnce === 0) await pause(way, 0, signal);
+      if (!isVouched && ++verified % verificationsPerYield === 0) await pause(way, 0, signal);
     }
   }
 }
 
 /**
- * Whether the keys of a page rise, and it is full or the last one. A liar could otherwise send short pages for ever.
+ * Whether the keys of a page ascend, and it is full or the last one. A Byzantine member could otherwise send short
+ * pages forever.
  */
-function isSound({ items, until }: Page<InventoryEntry>, after: string): boolean {
-  const isRising = items.every(({ key }, i) => key > (items[i - 1]?.key ?? after));
+function isValidPage({ items, until }: Page<InventoryEntry>, after: string): boolean {
+  const isAscending = items.every(({ key }, i) => key > (items[i - 1]?.key ?? after));
   const isFull = items.length >= limits.registersListedMax && items.at(-1)?.key === until;
-  return isRising && (until === undefined || isFull);
+  return isAscending && (until === undefined || isFull);
 }

@@ -34,13 +34,13 @@ import type { HostStoreParts } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { FollowedNames } from "./followed-names.ts";
 
-/** Registers in one answer. */
+/** Most registers in one response. */
 const listedMax = 1000;
-/** Interval at which a former writer checks whether others have the registers that it keeps, milliseconds. */
-const lookEveryMs = 5000;
+/** Interval at which a former writer checks whether later writers have its registers, milliseconds. */
+const removalCheckEveryMs = 5000;
 
-/** A host in one epoch, as far as its registers need it. */
-interface RegisterParts {
+/** What the registers need from the host in one epoch. */
+interface RegisterDeps {
   readonly network: Network;
   /** The same group in the newest epoch that this host knows. */
   readonly newest: Network;
@@ -56,107 +56,109 @@ interface RegisterParts {
 /** The registers of a host, kept from the first epoch in which it is a writer until later writers have them. */
 export class OwnRegisters implements Service {
   readonly #openState: HostStoreParts["openState"];
-  readonly #long = new Aside();
-  #parts: RegisterParts | undefined;
+  readonly #lowPriority = new Aside();
+  #deps: RegisterDeps | undefined;
   #store: StateStore | undefined;
-  #desk: RegisterDesk | undefined;
-  #way: HttpWay | undefined;
+  #host: RegisterDesk | undefined;
+  #transport: HttpWay | undefined;
   #client: RegisterClient | undefined;
   #timer: NodeJS.Timeout | undefined;
-  readonly #followed = new FollowedNames(async (name) => (await this.#reader.read(name)).record);
+  readonly #followedNames = new FollowedNames(
+    async (name) => (await this.#currentClient.read(name)).record,
+  );
 
   constructor(openState: HostStoreParts["openState"]) {
     this.#openState = openState;
   }
 
-  /** Whether nothing of the registers of earlier epochs is left to fetch. */
+  /** Whether all registers of earlier epochs have been fetched. */
   get isWhole(): boolean {
-    return this.#desk?.isWhole ?? true;
+    return this.#host?.isWhole ?? true;
   }
 
-  /** Progress of fetching them from earlier writers. */
+  /** Progress of the state transfer from earlier writers. */
   get progress(): ArrivalProgress | undefined {
-    return this.#desk?.progress;
+    return this.#host?.progress;
   }
 
   /**
-   * Enters an epoch, before the host signs anything in it. `self`: its place among the writers, if it is one.
-   * `isWhole`: no data were lost.
+   * Enters an epoch, before the host signs anything in it. `self`: its index in the committee, if it is a writer.
+   * `isIntact`: no data were lost.
    */
   async enter(
-    parts: RegisterParts,
+    deps: RegisterDeps,
     { self, isWhole }: { readonly self: Author | undefined; readonly isWhole: boolean },
   ): Promise<void> {
-    const { network, newest, verifier, keysDirectory, dataDirectory, nodeKey } = parts;
+    const { network, newest, verifier, keysDirectory, dataDirectory, nodeKey } = deps;
     // A group that split from another one has registers of its own.
-    if (this.#parts !== undefined && this.#parts.network.group !== network.group)
-      await this.#close();
-    this.#parts = parts;
-    this.#way = new HttpWay(new EpochTrust({ network: newest, verifier }));
-    this.#client = new RegisterClient({ way: this.#way, verifier });
+    if (this.#deps !== undefined && this.#deps.network.group !== network.group) await this.#close();
+    this.#deps = deps;
+    this.#transport = new HttpWay(new EpochTrust({ network: newest, verifier }));
+    this.#client = new RegisterClient({ way: this.#transport, verifier });
     const directory = join(dataDirectory, "registers", network.group.slice(0, 16));
-    // Outside that directory: if an operator removes a damaged one, the mark shows that this host had registers.
-    const mark = join(dataDirectory, `registers-${network.group.slice(0, 16)}`);
-    const isMember = network.writers.some((one) => one.nodeKey === nodeKey.publicKey);
-    if (!isMember && !(await isFile(mark)) && !(await isFile(directory))) return;
-    this.#desk ??= await this.#open(parts, directory);
-    const isLost = !this.#desk.isKnown && (await isFile(mark));
-    const seat = self === undefined ? undefined : await seatOf(network, self, keysDirectory);
-    await this.#desk.enter(network, { seat, isWhole: isWhole && !isLost });
-    if (!(await isFile(mark))) await replaceFile(mark, "");
+    // The marker is outside that directory. If an operator removes a damaged directory, it shows that there was one.
+    const marker = join(dataDirectory, `registers-${network.group.slice(0, 16)}`);
+    const isMember = network.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
+    if (!isMember && !(await isFile(marker)) && !(await isFile(directory))) return;
+    this.#host ??= await this.#open(deps, directory);
+    const isLost = !this.#host.isKnown && (await isFile(marker));
+    const seat =
+      self === undefined ? undefined : await loadWriterIdentity(network, self, keysDirectory);
+    await this.#host.enter(network, { seat, isWhole: isWhole && !isLost });
+    if (!(await isFile(marker))) await replaceFile(marker, "");
   }
 
-  async #open({ verifier, nodeKey }: RegisterParts, directory: string): Promise<RegisterDesk> {
-    const now = (): RegisterParts => defined(this.#parts, "the host is in an epoch");
+  async #open({ verifier, nodeKey }: RegisterDeps, directory: string): Promise<RegisterDesk> {
+    const deps = (): RegisterDeps => defined(this.#deps, "the host is in an epoch");
     const store = await this.#openState(directory);
     this.#store = store;
-    this.#timer = setInterval(() => this.#look(), lookEveryMs);
+    this.#timer = setInterval(() => this.#removeIfTransferred(), removalCheckEveryMs);
     this.#timer.unref();
-    // Requests to others always belong to the present epoch.
-    const way = (): HttpWay => defined(this.#way, "the host is in an epoch");
+    // Outgoing requests always use the transport of the current epoch.
+    const transport = (): HttpWay => defined(this.#transport, "the host is in an epoch");
     return new RegisterDesk({
-      store: orFatal(store, (error) => now().fatal(error)),
+      store: withFatalErrors(store, (error) => deps().fatal(error)),
       verifier,
       node: nodeKey.signer,
       way: {
         get network(): Network {
-          return way().network;
+          return transport().network;
         },
-        ask: (server, request, how) => way().ask(server, request, how),
-        advance: (server) => way().advance(server),
-        later: (ms, run) => way().later(ms, run),
-        nonce: () => way().nonce(),
-        below: (n) => way().below(n),
+        ask: (server, request, options) => transport().ask(server, request, options),
+        advance: (server) => transport().advance(server),
+        later: (ms, run) => transport().later(ms, run),
+        nonce: () => transport().nonce(),
+        below: (n) => transport().below(n),
       },
       nowMs: () => performance.now(),
-      aside: (work) => this.#long.run(work),
+      aside: (work) => this.#lowPriority.run(work),
       mayWrite: (publisher, name) => {
-        const { policy, tsMs } = now().role.state;
-        // The order's clock stands still while nothing is ordered, but rights expire all the same.
+        const { policy, tsMs } = deps().role.state;
+        // Order time stands still while nothing is ordered, but grants must still expire.
         return mayRegister(policy, { publisher, name }, Math.max(tsMs, Date.now()));
       },
     });
   }
 
   /**
-   * Drops the registers of a host that left the committee, once a quorum of the present writers reported in the order
-   * that they lack nothing.
+   * Drops the registers of a host that left the committee, once a quorum of the current writers has reported, through
+   * the total order, that its state transfer is complete.
    */
-  #look(): void {
-    const { role, network, nodeKey, log } = defined(this.#parts, "the host is in an epoch");
-    const isMember = network.writers.some((one) => one.nodeKey === nodeKey.publicKey);
+  #removeIfTransferred(): void {
+    const { role, network, nodeKey, log } = defined(this.#deps, "the host is in an epoch");
+    const isMember = network.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
     const { transferred } = role.state.membership;
     if (isMember || transferred.size < network.quorum) return;
-    void this.#desk?.giveUp().catch((error: unknown) => {
+    void this.#host?.giveUp().catch((error: unknown) => {
       log.error({ reason: String(error) }, "cannot remove registers that later writers have");
     });
   }
 
   async #close(): Promise<void> {
     clearInterval(this.#timer);
-    await this.#desk?.stop();
+    await this.#host?.stop();
     await this.#store?.close();
-    this.#desk = undefined;
+    this.#host = undefined;
     this.#store = undefined;
   }
 
@@ -164,67 +166,72 @@ export class OwnRegisters implements Service {
     await this.#close();
   }
 
-  // ── for others ──
+  // ── requests ──
 
   async answer(
     request: Uint8Array,
     wait: Wait & { readonly known?: Digest },
   ): Promise<Result<Uint8Array>> {
-    if (this.#desk === undefined) {
-      const asked = decodeRequest(request);
-      const { epoch } = defined(this.#parts, "the host is in an epoch").network;
-      return asked.ok && asked.value.epoch < epoch
+    if (this.#host === undefined) {
+      const decoded = decodeRequest(request);
+      const { epoch } = defined(this.#deps, "the host is in an epoch").network;
+      return decoded.ok && decoded.value.epoch < epoch
         ? fail("OTHER_EPOCH", `the network is in epoch ${epoch}`)
-        : fail("NOT_A_WRITER", "this host is not a writer of the network; ask one that is");
+        : fail(
+            "NOT_A_WRITER",
+            "this host is not a writer of the network; send the request to a writer",
+          );
     }
-    return this.#desk.answer(request, wait.ms === 0 ? undefined : wait);
+    return this.#host.answer(request, wait.ms === 0 ? undefined : wait);
   }
 
   async answerMany(requests: Uint8Array): Promise<Result<Uint8Array>> {
-    const all = decodeRequests(requests);
-    if (!all.ok) return all;
-    const said = await this.#desk?.answerMany(all.value);
-    if (said === undefined) return this.answer(all.value[0] ?? requests, { ms: 0 });
+    const batch = decodeRequests(requests);
+    if (!batch.ok) return batch;
+    const responses = await this.#host?.answerMany(batch.value);
+    if (responses === undefined) return this.answer(batch.value[0] ?? requests, { ms: 0 });
     return ok(
       encodeAnswers(
-        said.map((one) =>
-          one.ok ? one.value : { code: one.error.code, message: one.error.detail },
+        responses.map((response) =>
+          response.ok
+            ? response.value
+            : { code: response.error.code, message: response.error.detail },
         ),
       ),
     );
   }
 
-  get #reader(): RegisterClient {
+  get #currentClient(): RegisterClient {
     return defined(this.#client, "the host is in an epoch");
   }
 
   async read(name: string, nonce?: Digest): Promise<RegisterReport> {
-    const { record, ...reading } = await this.#reader.read(
+    const { record, ...reading } = await this.#currentClient.read(
       name,
       nonce === undefined ? {} : { nonce },
     );
-    return { ...reportOf(name, record), reading: toBase64(encodeReading(reading)) };
+    return { ...toReport(name, record), reading: toBase64(encodeReading(reading)) };
   }
 
-  /** Returns the height that a register names. If it is above `served`, the one that it named before counts, if any. */
-  heightOf(name: string, served: number): Promise<number | undefined> {
-    return this.#followed.heightOf(name, served);
+  /** Returns the height that a register holds. If that is above `servedHeight`, returns the previous one, if any. */
+  heightOf(name: string, servedHeight: number): Promise<number | undefined> {
+    return this.#followedNames.heightOf(name, servedHeight);
   }
 
   async list(prefix: string): Promise<readonly Omit<RegisterReport, "reading">[]> {
     const rows: Omit<RegisterReport, "reading">[] = [];
-    for await (const record of this.#reader.list(prefix, { namesMax: 4 * listedMax })) {
-      rows.push(reportOf(record.name, record));
-      // Answers of this host itself arrive without any pause.
-      if (rows.length % rowsAtOnce === 0) await setImmediate();
+    for await (const record of this.#currentClient.list(prefix, { namesMax: 4 * listedMax })) {
+      rows.push(toReport(record.name, record));
+      // This host's own responses resolve without I/O, so yield to the event loop explicitly.
+      if (rows.length % rowsPerYield === 0) await setImmediate();
       if (rows.length >= listedMax) break;
     }
     return rows;
   }
 }
 
-/** Rows of a list that are made without a pause. */
-const rowsAtOnce = 128;
+/** Rows of a listing that are built before yielding to the event loop. */
+const rowsPerYield = 128;
 
 const isFile = (path: string): Promise<boolean> =>
   access(path).then(
@@ -232,7 +239,7 @@ const isFile = (path: string): Promise<boolean> =>
     () => false,
   );
 
-async function seatOf(
+async function loadWriterIdentity(
   { configuration }: Network,
   self: Author,
   keysDirectory: string,
@@ -242,31 +249,31 @@ async function seatOf(
   return { author: self, signer: sodiumSigner(cosign) };
 }
 
-/** Wraps a store so that a failed read or write ends the host. Answers after that could be wrong. */
-function orFatal(store: StateStore, fatal: (error: unknown) => void): StateStore {
-  const told = (error: unknown): never => {
+/** Wraps a store so that a failed read or write stops the host. Later responses could be wrong. */
+function withFatalErrors(store: StateStore, fatal: (error: unknown) => void): StateStore {
+  const crash = (error: unknown): never => {
     fatal(error);
     throw error;
   };
-  const tried = <T>(work: () => T): T => {
+  const guarded = <T>(work: () => T): T => {
     try {
       return work();
     } catch (error) {
-      return told(error);
+      return crash(error);
     }
   };
   return {
-    get: (key) => tried(() => store.get(key)),
+    get: (key) => guarded(() => store.get(key)),
     range: (range) => store.range(range),
-    keys: (range) => tried(() => store.keys(range)),
-    write: (...parts) => tried(() => store.write(...parts)),
-    flushed: () => store.flushed().catch(told),
+    keys: (range) => guarded(() => store.keys(range)),
+    write: (...args) => guarded(() => store.write(...args)),
+    flushed: () => store.flushed().catch(crash),
     frozen: () => store.frozen(),
     close: () => store.close(),
   };
 }
 
-function reportOf(
+function toReport(
   name: string,
   record: RegisterRecord | undefined,
 ): Omit<RegisterReport, "reading"> {

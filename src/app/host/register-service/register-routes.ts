@@ -4,33 +4,35 @@ import { FairLimiter } from "../../shared/async/index.ts";
 import { answer, bodyOf, clientOf, refuseCode, Waiters } from "../gateway/index.ts";
 import type { OwnRegisters } from "./own-registers.ts";
 
-/** Requests that this host relays to a quorum at once. Others wait for their turn. */
-const relayedAtOnce = 32;
+/** Requests that this host relays to a quorum concurrently. Others are queued. */
+const concurrentRelaysMax = 32;
 
-/** Lists that this host relays at once: they are long. */
-const listsAtOnce = 1;
+/** Listings that this host relays concurrently. They are expensive. */
+const concurrentListsMax = 1;
 
 /** Serves registers: requests to this writer, and those that any host relays to a quorum. */
-export function registerRoutes(server: FastifyInstance, now: () => OwnRegisters): void {
+export function registerRoutes(server: FastifyInstance, service: () => OwnRegisters): void {
   const waiters = new Waiters();
-  const short = { bodyLimit: limits.registerAnswerBytesMax };
-  server.post("/.smalti/v1/registers", short, (request, reply) =>
+  const routeOptions = { bodyLimit: limits.registerAnswerBytesMax };
+  server.post("/.smalti/v1/registers", routeOptions, (request, reply) =>
     waiters.run(request, reply, async (wait) => {
       const { known, many } = request.query as { known?: string; many?: string };
-      const of = isDigest(known) ? { ...wait, known } : wait;
+      const longPoll = isDigest(known) ? { ...wait, known } : wait;
       const body = bodyOf(request);
-      const said = await (many === undefined ? now().answer(body, of) : now().answerMany(body));
-      if (!said.ok) return answer(reply, said);
-      const { buffer, byteOffset, byteLength } = said.value;
+      const response = await (many === undefined
+        ? service().answer(body, longPoll)
+        : service().answerMany(body));
+      if (!response.ok) return answer(reply, response);
+      const { buffer, byteOffset, byteLength } = response.value;
       return reply
         .header("cache-control", "no-store")
         .type("application/cbor")
         .send(Buffer.from(buffer, byteOffset, byteLength));
     }),
   );
-  const relay = new FairLimiter(relayedAtOnce);
-  const lists = new FairLimiter(listsAtOnce);
-  const told = (reply: FastifyReply, work: () => Promise<object>): Promise<FastifyReply> =>
+  const relay = new FairLimiter(concurrentRelaysMax);
+  const lists = new FairLimiter(concurrentListsMax);
+  const sendRelayed = (reply: FastifyReply, work: () => Promise<object>): Promise<FastifyReply> =>
     relay.run(clientOf(reply.request), async () => {
       try {
         return reply.header("cache-control", "no-store").send(await work());
@@ -42,16 +44,21 @@ export function registerRoutes(server: FastifyInstance, now: () => OwnRegisters)
     });
   server.get("/.smalti/registers.json", (request, reply) => {
     const { prefix = "" } = request.query as { prefix?: unknown };
-    if (typeof prefix !== "string") return refuseCode(reply, "BAD_REQUEST", "give one prefix only");
+    if (typeof prefix !== "string")
+      return refuseCode(reply, "BAD_REQUEST", "give at most one prefix");
     return lists.run(clientOf(request), () =>
-      told(reply, async () => ({ registers: await now().list(prefix) })),
+      sendRelayed(reply, async () => ({ registers: await service().list(prefix) })),
     );
   });
   server.get("/.smalti/register/*", async (request, reply) => {
     const name = (request.params as { "*": string })["*"];
     const { nonce } = request.query as { nonce?: string };
     if (!isRegisterName(name) || (nonce !== undefined && !isDigest(nonce)))
-      return refuseCode(reply, "BAD_REQUEST", "invalid register name, or nonce not 64 hex digits");
-    return told(reply, () => now().read(name, nonce as Digest | undefined));
+      return refuseCode(
+        reply,
+        "BAD_REQUEST",
+        "the register name is invalid, or the nonce is not 64 hex digits",
+      );
+    return sendRelayed(reply, () => service().read(name, nonce as Digest | undefined));
   });
 }
