@@ -1,5 +1,6 @@
 import {
   assert,
+  BoundedSet,
   bigEndian,
   concatBytes,
   defined,
@@ -69,11 +70,8 @@ export function signTogether(messages: readonly Uint8Array[], signer: Signer): U
   );
 }
 
-/**
- * Per verifier, the roots whose signatures it found valid. Bound: weak: `knownMax` (4096) roots with valid signatures
- * per verifier; cleared when full.
- */
-const verifiedRoots = new WeakMap<Verifier, Set<string>>();
+/** Verifier → the roots whose signatures it found valid. Bound: one set per verifier in use, held weakly. */
+const verifiedRoots = new WeakMap<Verifier, BoundedSet<string>>();
 const verifiedRootsMax = 4096;
 
 /** Whether the holder of the key signed the message, alone or in a batch. */
@@ -88,11 +86,10 @@ export function isSignedBy(
   const plain = signature.subarray(0, plainBytes);
   const size = readBigEndian(signature.subarray(plainBytes + 2, plainBytes + 4));
   const cacheKey = `${key} ${size} ${toHex(root)} ${toHex(plain)}`;
-  const cache = verifiedRoots.get(verifier) ?? new Set();
+  const cache = verifiedRoots.get(verifier) ?? new BoundedSet<string>(verifiedRootsMax, "all");
   verifiedRoots.set(verifier, cache);
   if (cache.has(cacheKey)) return true;
   if (!verifier.verify(key, rootMessage(root, size), plain)) return false;
-  if (cache.size >= verifiedRootsMax) cache.clear();
   cache.add(cacheKey);
   return true;
 }

@@ -1,4 +1,4 @@
-import { type Author, assert, defined, equalBytes, limits } from "../base/index.ts";
+import { type Author, assert, BoundedMap, defined, equalBytes, limits } from "../base/index.ts";
 import type { Network } from "../committee/index.ts";
 import {
   type Checkpoint,
@@ -70,10 +70,10 @@ export class Cosigning {
   #last: (Collection & { leaseS: number }) | undefined;
   readonly #leaseEveryMs: number;
   /**
-   * Log size → due checkpoint that is not certified yet. Bound: `cosignaturesPendingMax` sizes, with two signatures per
-   * writer; the oldest is dropped, and a certified size removes those below.
+   * Log size → due checkpoint that is not certified yet, with two signatures per writer. A certified size removes those
+   * below.
    */
-  readonly #open = new Map<number, Collection>();
+  readonly #open = new BoundedMap<number, Collection>(limits.cosignaturesPendingMax, "oldest");
   /**
    * Cosignatures for sizes that this host has not reached yet, the newest few of each writer. Bound:
    * `cosignaturesPendingMax` per writer; the oldest is dropped, and due ones are removed.
@@ -102,7 +102,6 @@ export class Cosigning {
   #assertInvariants(): void {
     const [oldest = Number.POSITIVE_INFINITY] = this.#open.keys();
     assert(oldest > this.#certifiedSize, "only checkpoints beyond the certified one are open");
-    assert(this.#open.size <= limits.cosignaturesPendingMax, "open checkpoints are bounded");
     assert(
       (this.#last?.due.size ?? 0) === this.#certifiedSize,
       "the newest certified checkpoint is kept",
@@ -135,8 +134,6 @@ export class Cosigning {
     const waitUntilMs = nowMs + leaseWaitMs;
     const collection: Collection = { due, cosignatures: new Map(), first: new Map(), waitUntilMs };
     this.#open.set(due.size, collection);
-    this.#evictOpen();
-    assert(this.#open.has(due.size), "the newest checkpoint is never evicted");
     effects.push(...this.#sign(collection, nowMs));
     for (const [author, early] of this.#early) {
       for (const cosignature of early.filter(({ size }) => size === due.size)) {
@@ -308,13 +305,5 @@ export class Cosigning {
   #checkpoint({ size, root }: Pick<Checkpoint, "size" | "root">): Checkpoint {
     const { origin, epoch } = this.#network;
     return { origin, epoch, size, root };
-  }
-
-  /** Evicts the oldest due checkpoints beyond the limit. */
-  #evictOpen(): void {
-    for (const size of this.#open.keys()) {
-      if (this.#open.size <= limits.cosignaturesPendingMax) return;
-      this.#open.delete(size);
-    }
   }
 }

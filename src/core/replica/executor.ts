@@ -1,4 +1,12 @@
-import { assert, equalBytes, limits, Overlay, type Steps, utf8 } from "../base/index.ts";
+import {
+  assert,
+  BoundedMap,
+  equalBytes,
+  limits,
+  Overlay,
+  type Steps,
+  utf8,
+} from "../base/index.ts";
 import { type AcceptedBatch, messageCount, messagesOf, segmentBytes } from "../consensus/index.ts";
 import {
   type DueRecord,
@@ -66,11 +74,11 @@ export class Executor {
    * iteration of the host's loop, each batch within its commit budget; cleared once the store has them.
    */
   readonly #unwritten = new Overlay<Uint8Array | undefined>();
-  /**
-   * Log size → state, for checkpoints that are due and not certified yet. Bound: `cosignaturesPendingMax` states; the
-   * oldest is dropped, and a certified size removes those below.
-   */
-  readonly #dueStates = new Map<number, MirrorState>();
+  /** Log size → state, for checkpoints that are due and not certified yet. A certified size removes those below. */
+  readonly #dueStates = new BoundedMap<number, MirrorState>(
+    limits.cosignaturesPendingMax,
+    "oldest",
+  );
   /** Bound: `queueMax`, 256 batches or 32 MiB plus one batch; the others are deferred. */
   #queue: { readonly batch: OrderedBatch; readonly bytes: number }[] = [];
   #queuedBytes = 0;
@@ -252,10 +260,6 @@ export class Executor {
   #keepDue(size: number): void {
     assert(this.#state.log.size === size, "a checkpoint covers the whole log");
     this.#dueStates.set(size, this.#state);
-    const [oldest] = this.#dueStates.keys();
-    if (this.#dueStates.size > limits.cosignaturesPendingMax && oldest !== undefined)
-      this.#dueStates.delete(oldest);
-    assert(this.#dueStates.size <= limits.cosignaturesPendingMax, "due states are bounded");
   }
 
   /** Executes queued batches until one needs a change list or the time slice is used up. */

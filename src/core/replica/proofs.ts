@@ -3,6 +3,8 @@ import {
   Allowance,
   type Author,
   assert,
+  BoundedMap,
+  BoundedSet,
   type Digest,
   fail,
   limits,
@@ -63,14 +65,11 @@ export class Proofs {
    * Ordering removes a proof; one that is too long to be ordered stays.
    */
   readonly #pending = new Map<string, PendingProof>();
-  /**
-   * Writer → its offences that this host has seen, oldest first. Bound: `offencesMax` (1024) per writer; the oldest is
-   * dropped.
-   */
-  readonly #offences = new Map<PublicKey, Set<string>>();
+  /** Writer → its offences that this host has seen. Bound: one set per writer. */
+  readonly #offences = new Map<PublicKey, BoundedSet<string>>();
   readonly #nonWriterLimit = new Allowance<"non-writer">(nonWriterRate);
-  /** Bound: `judgedMax` (1024) verdicts on proofs of up to `rememberedBytesMax` (16 KiB); the oldest is dropped. */
-  readonly #verdicts = new Map<Digest, Result<Verdict>>();
+  /** Evidence id → verdict, for proofs of up to `cachedProofBytesMax`. */
+  readonly #verdicts = new BoundedMap<Digest, Result<Verdict>>(verdictsMax, "oldest");
   #isDirty = false;
   #nextMs = Number.NEGATIVE_INFINITY;
 
@@ -90,7 +89,6 @@ export class Proofs {
     const max = n * limits.evidencePerHostMax + limits.strangerProofsMax;
     assert(this.#pending.size <= max, "pending proofs are bounded for each offender");
     assert(this.#offences.size <= n, "offences are remembered only for writers");
-    assert(this.#verdicts.size <= verdictsMax, "remembered verdicts are bounded");
   }
 
   /** Proofs that an earlier run of this host saved because they were not ordered. */
@@ -137,24 +135,16 @@ export class Proofs {
     const judged = judge(wire, this.#context);
     // The verdict on a long proof is not cached: verifying it again costs little more than its hash.
     if (wire.length <= cachedProofBytesMax) this.#verdicts.set(id, judged);
-    for (const oldest of this.#verdicts.keys()) {
-      if (this.#verdicts.size <= verdictsMax) break;
-      this.#verdicts.delete(oldest);
-    }
     return judged;
   }
 
   /** Records an offence of a writer. Returns whether it is new; a pardoned one stays known. */
   #isFirst({ culprit, author, offence }: Verdict): boolean {
     if (author === undefined) return true;
-    const offences = this.#offences.get(culprit) ?? new Set<string>();
+    const offences = this.#offences.get(culprit) ?? new BoundedSet<string>(offencesMax, "oldest");
     if (offences.has(offence)) return false;
-    this.#offences.set(culprit, offences.add(offence));
-    for (const oldest of offences) {
-      if (offences.size <= offencesMax) break;
-      offences.delete(oldest);
-    }
-    assert(offences.has(offence), "the newest offence is never evicted");
+    offences.add(offence);
+    this.#offences.set(culprit, offences);
     return true;
   }
 

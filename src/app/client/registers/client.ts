@@ -1,4 +1,5 @@
 import {
+  BoundedMap,
   CodedError,
   compareText,
   type Digest,
@@ -78,8 +79,8 @@ const attemptsMax = 32;
 export class RegisterClient {
   readonly #committee: Asker;
   readonly #verifier: Verifier;
-  /** Bound: `rememberedMax` (4096) names; the least recently used is dropped. */
-  readonly #lastRecords = new Map<string, RegisterRecord>();
+  /** Name → its last record. Looking a name up does not renew it; `#remember` does. */
+  readonly #lastRecords = new BoundedMap<string, RegisterRecord>(cachedRecordsMax, "oldest");
 
   /**
    * `way`: the transport to the writers. `timeoutMs`: how long a quorum may take, ten seconds by default. `graceMs`:
@@ -318,9 +319,6 @@ export class RegisterClient {
   #remember(record: RegisterRecord): void {
     this.#lastRecords.delete(record.name);
     this.#lastRecords.set(record.name, record);
-    if (this.#lastRecords.size <= cachedRecordsMax) return;
-    const [oldest = ""] = this.#lastRecords.keys();
-    this.#lastRecords.delete(oldest);
   }
 }
 
