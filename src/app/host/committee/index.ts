@@ -17,6 +17,7 @@ export { SplitReachedError, storeHops } from "./hops.ts";
 export { Joining } from "./joining.ts";
 export { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
 export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
+export { MessageRelay, type RelayChannel } from "./message-relay.ts";
 export { OncePerCommit } from "./once-per-commit.ts";
 export { ProtocolAnnouncer, protocolStatus } from "./protocol-announcer.ts";
 export { RefoundingDesk, whyContested } from "./refounding-desk.ts";

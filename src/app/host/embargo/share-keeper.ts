@@ -21,18 +21,18 @@ import type { LoadedKey } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Signal } from "../../shared/async/index.ts";
 import { RecentActions, type Service } from "../../shared/async/index.ts";
-import { askFields } from "../../shared/http/index.ts";
 import {
   blockKeyAmong,
   eraseUnneededKeys,
   hasCertified,
-  OncePerCommit,
+  MessageRelay,
   OrderClock,
 } from "../committee/index.ts";
 import type { Role } from "../loop/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { isReleaseReady, isSameForReleases } from "./release-retry.ts";
+import { shareChannel } from "./share-service.ts";
 
 /** Interval at which a word is said again until it is ordered, and longest pause, milliseconds. */
 const [againMs, longestMs] = [2000, 60_000];
@@ -60,7 +60,7 @@ export class ShareKeeper implements Service {
   readonly #of: KeeperParts;
   readonly #clock: OrderClock;
   readonly #said = new RecentActions(againMs, saidMax);
-  readonly #submissions = new OncePerCommit();
+  readonly #relay: MessageRelay;
   /** The state in which this host last ordered a batch for a release. */
   #retriedIn: MirrorState | undefined;
   /** Whether the last look found a word that is not ordered yet. */
@@ -69,6 +69,7 @@ export class ShareKeeper implements Service {
 
   constructor(of: KeeperParts) {
     this.#of = of;
+    this.#relay = new MessageRelay(of, shareChannel);
     this.#clock = new OrderClock(of.role.state.tsMs);
   }
 
@@ -137,7 +138,11 @@ export class ShareKeeper implements Service {
     if (this.#said.begin("announce") !== "new") return;
     const key = await blockKeyAmong(keysDirectory, [blockKey]);
     if (key !== undefined)
-      this.#submit("announce", messageKinds.shareKeys, announceShareKeys(key, network.group));
+      this.#relay.submitLocally(
+        "announce",
+        messageKinds.shareKeys,
+        announceShareKeys(key, network.group),
+      );
   }
 
   /** Erases old keys and saved shares that a resharing no longer needs, also after this host has left the committee. */
@@ -208,27 +213,13 @@ export class ShareKeeper implements Service {
     if (!hasExpired && !needsRetry) return;
     const name = `time ${embargoes.filter(({ untilMs }) => untilMs <= nowMs).length}`;
     if (this.#said.begin(name) !== "new") return;
-    if (this.#submit("time", messageKinds.timeUp, encodeTimeUp(network.epoch)))
+    if (this.#relay.submitLocally("time", messageKinds.timeUp, encodeTimeUp(network.epoch)))
       this.#retriedIn = state;
-  }
-
-  /** Returns false if this host cannot submit messages. */
-  #submit(name: string, kind: number, body: Uint8Array): boolean {
-    const { role } = this.#of;
-    return this.#submissions.submit(name, role.state.commit.index, () => role.order(kind, body).ok);
   }
 
   /** Has a word ordered, by this writer or by others. */
   async #say(what: string, word: () => Uint8Array, signal: AbortSignal): Promise<void> {
-    const { network } = this.#of;
     this.#hasToSay = true;
-    if (this.#said.begin(what) !== "new") return;
-    const body = word();
-    if (this.#submit(what, messageKinds.share, body)) return;
-    const headers = { "content-type": "application/octet-stream" };
-    const how = { method: "POST", headers, body, timeoutMs: againMs, signal } as const;
-    await Promise.allSettled(
-      network.writers.map(({ http }) => askFields(`${http}/.smalti/v1/shares`, how)),
-    );
+    if (this.#said.begin(what) === "new") await this.#relay.submit(what, word(), signal);
   }
 }

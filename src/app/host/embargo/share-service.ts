@@ -1,5 +1,5 @@
 import type { FastifyInstance } from "fastify";
-import { type Digest, fail, limits, ok, type Result, toBase64 } from "../../../core/base/index.ts";
+import { type Digest, limits, type Result, toBase64 } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
@@ -14,13 +14,17 @@ import {
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { RecentActions } from "../../shared/async/index.ts";
-import { OncePerCommit } from "../committee/index.ts";
+import { MessageRelay, type RelayChannel } from "../committee/index.ts";
 import { answer, bodyOf } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 
-/** A word is not submitted again within this time, milliseconds. Each embargo has room for `orderedMax`. */
-const [againMs, orderedMax] = [5000, 4 * limits.committeeWritersMax];
+/** Messages about the shares of embargoes. Each embargo has its own quota. */
+export const shareChannel: RelayChannel = {
+  kind: messageKinds.share,
+  path: "/.smalti/v1/shares",
+  messagesMax: 4 * limits.committeeWritersMax,
+  busyDetail: "too many share messages are pending for this embargo; retry in a few seconds",
+};
 
 const rowsForMs = 1000;
 
@@ -52,8 +56,7 @@ interface EmbargoRow extends Pick<Embargo, "tree" | "publisher" | "untilMs" | "p
 export class ShareDesk {
   readonly #of: DeskParts;
   readonly #exposures: Exposures;
-  readonly #submissions = new OncePerCommit();
-  readonly #ordered = new RecentActions(againMs, orderedMax);
+  readonly #relay: MessageRelay;
   /** The rows that were made last, of which state, and when. */
   #made:
     | { readonly rows: readonly EmbargoRow[]; of: MirrorState["embargoes"]; atMs: number }
@@ -62,6 +65,7 @@ export class ShareDesk {
   constructor(deps: DeskParts, exposures: Exposures) {
     this.#of = deps;
     this.#exposures = exposures;
+    this.#relay = new MessageRelay(deps, shareChannel);
   }
 
   /** Reuses rows for a second while no embargo changes: each is a record of many shares. */
@@ -107,18 +111,7 @@ export class ShareDesk {
     const found = pendingShare(word.value, at);
     if (!found.ok) return found;
     const { about, epoch, number, says } = word.value;
-    const name = `${epoch} ${number} ${says.kind}`;
-    const begun = this.#ordered.begin(name, about);
-    if (begun === "full")
-      return fail(
-        "BUSY",
-        "too many share messages are pending for this embargo; retry in a few seconds",
-      );
-    if (role.whyNot !== undefined) return { ok: false, error: role.whyNot };
-    const submit = (): boolean => role.order(messageKinds.share, wire).ok;
-    if (begun === "new")
-      this.#submissions.submit(`${about} ${name}`, role.state.commit.index, submit);
-    return ok({ ok: true });
+    return this.#relay.accept(wire, { name: `${epoch} ${number} ${says.kind}`, quota: about });
   }
 }
 
@@ -131,7 +124,7 @@ export function shareRoutes(server: FastifyInstance, now: () => ShareDesk): void
     reply.header("cache-control", "no-store").send(now().shareKeys()),
   );
   const small = { bodyLimit: limits.messageBytesMax };
-  server.post("/.smalti/v1/shares", small, (request, reply) =>
+  server.post(shareChannel.path, small, (request, reply) =>
     answer(reply, now().take(bodyOf(request))),
   );
 }

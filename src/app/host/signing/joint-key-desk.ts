@@ -3,7 +3,6 @@ import {
   type Digest,
   fail,
   limits,
-  ok,
   type PublicKey,
   type Result,
   toBase64,
@@ -21,14 +20,18 @@ import {
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { RecentActions } from "../../shared/async/index.ts";
-import { OncePerCommit } from "../committee/index.ts";
+import { MessageRelay, type RelayChannel } from "../committee/index.ts";
 import { answer, bodyOf } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
 
-/** A word is not submitted again within this time, milliseconds. Each sender has room for `orderedMax` for each key. */
-const [againMs, orderedMax] = [5000, 16];
+/** Messages about threshold keys: DKG, resharing and signing. Each sender has its own quota for each key. */
+export const thresholdKeyChannel: RelayChannel = {
+  kind: messageKinds.joint,
+  path: "/.smalti/v1/joint-keys",
+  messagesMax: 16,
+  busyDetail: "too many messages are pending for this key; retry in a few seconds",
+};
 
 interface DeskParts {
   readonly network: Network;
@@ -73,12 +76,12 @@ export interface JointKeyRow {
 export class JointKeyDesk {
   readonly #of: DeskParts;
   readonly #exposures: Exposures;
-  readonly #submissions = new OncePerCommit();
-  readonly #ordered = new RecentActions(againMs, orderedMax);
+  readonly #relay: MessageRelay;
 
   constructor(deps: DeskParts, exposures: Exposures) {
     this.#of = deps;
     this.#exposures = exposures;
+    this.#relay = new MessageRelay(deps, thresholdKeyChannel);
   }
 
   rows(): readonly JointKeyRow[] {
@@ -153,22 +156,14 @@ export class JointKeyDesk {
     if (why !== undefined)
       return fail(why, "the message is not from a shareholder of this key, or its round is over");
     const { key, epoch, place, round, says } = word.value;
-    // Each sender has its own capacity.
-    const [name, sender] = [`${round} ${says.kind}`, `${key} ${epoch} ${place}`];
-    const begun = this.#ordered.begin(name, sender);
-    if (begun === "full")
-      return fail("BUSY", "too many messages are pending for this key; retry in a few seconds");
-    if (role.whyNot !== undefined) return { ok: false, error: role.whyNot };
-    const submit = (): boolean => role.order(messageKinds.joint, wire).ok;
-    if (begun === "new")
-      this.#submissions.submit(`${sender} ${name}`, role.state.commit.index, submit);
-    return ok({ ok: true });
+    const quota = `${key} ${epoch} ${place}`;
+    return this.#relay.accept(wire, { name: `${round} ${says.kind}`, quota });
   }
 }
 
 /** Serves the list of joint keys, and takes words about their shares. */
 export function jointKeyRoutes(server: FastifyInstance, now: () => JointKeyDesk): void {
-  const path = "/.smalti/v1/joint-keys";
+  const { path } = thresholdKeyChannel;
   server.get(path, (_, reply) =>
     reply.header("cache-control", "no-store").send({ keys: now().rows() }),
   );

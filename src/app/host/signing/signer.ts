@@ -11,9 +11,9 @@ import {
   type Want,
 } from "../../../core/mirror/index.ts";
 import { Limiter, RecentActions, type Service } from "../../shared/async/index.ts";
-import { askFields } from "../../shared/http/index.ts";
-import { blockKeysIn, OncePerCommit, OrderClock, savedShares } from "../committee/index.ts";
+import { blockKeysIn, MessageRelay, OrderClock, savedShares } from "../committee/index.ts";
 import { ContentHashes } from "./content-hashes.ts";
+import { thresholdKeyChannel } from "./joint-key-desk.ts";
 import { certificateMessage } from "./openpgp.ts";
 import { Publisher } from "./publisher.ts";
 import { Renewals } from "./renewals.ts";
@@ -45,7 +45,7 @@ export class JointSigner implements Service, Signing {
   readonly #of: SignerParts;
   readonly #clock: OrderClock;
   readonly #said = new RecentActions(againMs, 1);
-  readonly #submissions = new OncePerCommit();
+  readonly #relay: MessageRelay;
   readonly #resends = new ResendSchedule();
   /**
    * Bound: `requestsAtOnce` (4) for each update that is being signed and each tree whose files are signed again, and
@@ -66,6 +66,7 @@ export class JointSigner implements Service, Signing {
 
   constructor(of: SignerParts) {
     this.#of = of;
+    this.#relay = new MessageRelay(of, thresholdKeyChannel);
     this.#clock = new OrderClock(of.role.state.tsMs);
     this.#publisher = new Publisher(of, this);
     const hashes = new ContentHashes(of.store.blobs);
@@ -133,10 +134,10 @@ export class JointSigner implements Service, Signing {
       performance.now(),
     );
     for (const [name, body] of this.#resends.due(words, performance.now()))
-      await this.#send(name, body, signal);
+      await this.#relay.submit(name, body, signal);
     const waits = this.#untilTimeMs() <= 0;
     if (waits && this.#said.begin("time") === "new")
-      this.#submit("time", messageKinds.timeUp, encodeTimeUp(epoch));
+      this.#relay.submitLocally("time", messageKinds.timeUp, encodeTimeUp(epoch));
     this.#finishOverdue(this.#holder.overdue);
     if (this.#holder.isPatient) return soonMs;
     const pauseMs = words.size > 0 || waits || this.#wishes.size > 0 ? againMs / 2 : longestMs;
@@ -147,7 +148,7 @@ export class JointSigner implements Service, Signing {
   #finishOverdue(overdue: readonly string[]): void {
     if (overdue.every((session) => this.#nudged.includes(session))) return;
     const timeUp = encodeTimeUp(this.#of.network.epoch);
-    if (this.#submit("overdue", messageKinds.timeUp, timeUp)) this.#nudged = overdue;
+    if (this.#relay.submitLocally("overdue", messageKinds.timeUp, timeUp)) this.#nudged = overdue;
   }
 
   /** Finds out what is to be signed. */
@@ -175,23 +176,6 @@ export class JointSigner implements Service, Signing {
           "a dealer sent this writer a wrong share, and a complaint would leak other shares; the key may now depend on that dealer: run smalti epoch upgrade, and end the epoch",
         ),
     });
-  }
-
-  /** Returns false if this host cannot submit messages. */
-  #submit(name: string, kind: number, body: Uint8Array): boolean {
-    const { role } = this.#of;
-    return this.#submissions.submit(name, role.state.commit.index, () => role.order(kind, body).ok);
-  }
-
-  /** Submits a message to consensus. If this host cannot, forwards it to the writers. */
-  async #send(name: string, body: Uint8Array, signal: AbortSignal): Promise<void> {
-    const { network } = this.#of;
-    if (this.#submit(name, messageKinds.joint, body)) return;
-    const headers = { "content-type": "application/octet-stream" };
-    const how = { method: "POST", headers, body, timeoutMs: againMs, signal } as const;
-    await Promise.allSettled(
-      network.writers.map(({ http }) => askFields(`${http}/.smalti/v1/joint-keys`, how)),
-    );
   }
 
   /** Time until a DKG session, or an update that waits for signatures, needs a batch, milliseconds. */
