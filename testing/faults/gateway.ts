@@ -1,6 +1,11 @@
 import { createHash } from "node:crypto";
 import { createServer, type Server } from "node:net";
-import type { Outside, Served } from "../../src/app/host/node/index.ts";
+import {
+  accountabilityFeature,
+  type Feature,
+  type Outside,
+  type Served,
+} from "../../src/app/host/node/index.ts";
 import { possessionAnswer, signPossession } from "../../src/core/accountability/index.ts";
 import { type Digest, Height, ok, toBase64 } from "../../src/core/base/index.ts";
 import { messagesOf, type Segment, segmentOf } from "../../src/core/consensus/index.ts";
@@ -55,13 +60,33 @@ const shortAnswer = 16;
  * challenges wrongly. It offers all pieces, and misstates where a file has changed.
  */
 export function corrupted(host: Served, signer: Pick<Signer, "sign">): Served {
-  const { blobs, neighbours, possession, network } = offeringAll(host);
+  const { blobs, neighbours, network } = offeringAll(host);
+  const accountability = host.use(accountabilityFeature);
+  const { possession } = accountability;
   const digestOfLie = async (content: Digest): Promise<Digest> => {
     const hash = createHash("sha256");
     for await (const piece of flipped(blobs.stream(content, 0, blobs.size(content) ?? 0)))
       hash.update(piece);
     return hash.digest("hex") as Digest;
   };
+  const dishonest = over(accountability, {
+    possession: over(possession, {
+      receipt: async (claim) => {
+        const content = claim.content && (await digestOfLie(claim.content));
+        return possession.receipt({ ...claim, content });
+      },
+      answer: async (content, question) => {
+        const { nonce } = question;
+        const truth = await possession.answer(content, question);
+        if (!truth.ok) return truth;
+        const answer = possessionAnswer(nonce, new Uint8Array(0));
+        const { key } = truth.value;
+        const claim = { group: network.group, key, content, nonce, answer };
+        const { signature } = signPossession(claim, signer as Signer);
+        return ok({ key, answer, signature: toBase64(signature) });
+      },
+    }),
+  });
   return over(host, {
     follow: async (...asked) => {
       const answer = await host.follow(...asked);
@@ -85,22 +110,8 @@ export function corrupted(host: Served, signer: Pick<Signer, "sign">): Served {
         return read && ((room) => flipped(read(room)));
       },
     }),
-    possession: over(possession, {
-      receipt: async (claim) => {
-        const content = claim.content && (await digestOfLie(claim.content));
-        return possession.receipt({ ...claim, content });
-      },
-      answer: async (content, question) => {
-        const { nonce } = question;
-        const truth = await possession.answer(content, question);
-        if (!truth.ok) return truth;
-        const answer = possessionAnswer(nonce, new Uint8Array(0));
-        const { key } = truth.value;
-        const claim = { group: network.group, key, content, nonce, answer };
-        const { signature } = signPossession(claim, signer as Signer);
-        return ok({ key, answer, signature: toBase64(signature) });
-      },
-    }),
+    use: <T>(feature: Feature<T>) =>
+      Object.is(feature, accountabilityFeature) ? (dishonest as T) : host.use(feature),
   });
 }
 

@@ -6,10 +6,18 @@ import { fail, fromBase64, isDigest, limits, type Result } from "../../../core/b
 import { leaseOf } from "../../../core/crypto/index.ts";
 import { opinions } from "../../../core/opinion/index.ts";
 import type { BlobsReport } from "../../../io/ports/index.ts";
+import type { SplitDesk } from "../committee/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
 import { listenOn, withoutSchemas } from "../gateway/index.ts";
+import type { HostStore } from "../store/index.ts";
 import type { Base } from "./base.ts";
 import type { Epoch } from "./epoch.ts";
+import {
+  accountabilityFeature,
+  epochsFeature,
+  retentionFeature,
+  splitsFeature,
+} from "./features.ts";
 
 /** The report of a host without a bucket. */
 const onDisk: Pick<BlobsReport, "in"> = { in: "disk" };
@@ -47,7 +55,7 @@ export async function openAdmin(
   server.get("/status.json", (_, reply) => reply.send(now().served.status()));
   server.get("/metrics", async (_, reply) => {
     observe(now());
-    metrics.convicted.set(now().served.evidence.convicted().length);
+    metrics.convicted.set(now().served.use(accountabilityFeature).evidence.convicted().length);
     await observeDisk(now());
     return reply.type(metrics.registry.contentType).send(await metrics.registry.metrics());
   });
@@ -59,41 +67,44 @@ export async function openAdmin(
         code: "BAD_REQUEST",
         message: `expected about: a writer, and opinion: ${opinions.join(", ")} or auto`,
       });
-    return tell(reply, now().served.evidence.say(about, known));
+    return tell(reply, now().served.use(accountabilityFeature).evidence.say(about, known));
   });
   server.post("/gc", (request) =>
-    now().collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
+    now()
+      .served.use(retentionFeature)
+      .collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
   );
-  blobRoutes(server, () => now().store);
+  blobRoutes(server, () => now().storage.store);
   decisionRoutes(server, now);
   return { server, port: await listenOn(server, { host: address, port }) };
 }
 
 /** Takes the operator's decisions on a refounding or a split. */
 function decisionRoutes(server: FastifyInstance, now: () => Epoch): void {
+  const splits = (): SplitDesk => now().served.use(splitsFeature);
   server.post("/epoch/resume", async (_, reply) => {
-    const { served, store } = now();
-    const resumed = await served.refounding.resume();
-    await store.state.flushed();
+    const { served, storage } = now();
+    const resumed = await served.use(epochsFeature).refounding.resume();
+    await storage.store.state.flushed();
     return tell(reply, resumed);
   });
   server.post("/split/propose", async (request, reply) => {
     const { with: name } = (request.body ?? {}) as { with?: unknown };
     if (name !== undefined && typeof name !== "string")
       return tell(reply, fail("BAD_REQUEST", "expected with: the name of a writer"));
-    return tell(reply, await now().served.splits.propose(name));
+    return tell(reply, await splits().propose(name));
   });
   server.post("/split/join", async (request, reply) => {
     const { plan, wire } = (request.body ?? {}) as { plan?: unknown; wire?: unknown };
     const bytes = typeof wire === "string" ? fromBase64(wire) : undefined;
-    if (bytes !== undefined) return tell(reply, await now().served.splits.join(bytes));
-    if (isDigest(plan)) return tell(reply, await now().served.splits.join(plan));
+    if (bytes !== undefined) return tell(reply, await splits().join(bytes));
+    if (isDigest(plan)) return tell(reply, await splits().join(plan));
     return tell(reply, fail("BAD_REQUEST", "expected plan: an id, or wire: a plan in base64"));
   });
 }
 
 /** Shows where the host's content is, and moves it to the disk or to the bucket. */
-function blobRoutes(server: FastifyInstance, now: () => Epoch["store"]): void {
+function blobRoutes(server: FastifyInstance, now: () => HostStore): void {
   server.get("/blobs", (_, reply) => reply.send(now().blobs.cold?.report() ?? onDisk));
   server.post("/blobs", async (request, reply) => {
     const { in: target } = (request.body ?? {}) as { in?: unknown };
@@ -148,7 +159,7 @@ export function foreign(
  * Returns why the host is not ready. A writer is ready if it signs, has links with a quorum and is not far behind; a
  * reader, if it follows a source.
  */
-function notReady({ network, role, writer, reader }: Epoch): string | undefined {
+function notReady({ storage: { network }, role, writer, reader }: Epoch): string | undefined {
   if (reader?.upgradeRequired !== undefined) return reader.problem;
   if (reader !== undefined)
     return reader.upstream === undefined
@@ -164,13 +175,14 @@ function notReady({ network, role, writer, reader }: Epoch): string | undefined 
     : undefined;
 }
 
-async function observeDisk({ metrics, dataDirectory }: Epoch): Promise<void> {
-  const { bavail, blocks, bsize } = await statfs(dataDirectory);
+async function observeDisk({ host: { metrics, home } }: Epoch): Promise<void> {
+  const { bavail, blocks, bsize } = await statfs(home.dataDirectory);
   metrics.diskFree.set(bavail * bsize);
   metrics.diskSize.set(blocks * bsize);
 }
 
-function observe({ metrics, heads, network, role, writer, reader }: Epoch): void {
+function observe({ storage, role, writer, reader }: Epoch): void {
+  const { metrics, heads, network } = storage;
   const { state } = role;
   metrics.height.set(heads.servedHeight);
   metrics.protocol.set(state.protocol);

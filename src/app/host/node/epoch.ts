@@ -1,58 +1,26 @@
-import {
-  type Author,
-  type Digest,
-  type PublicKey,
-  unsupportedProtocol,
-} from "../../../core/base/index.ts";
+import { type Author, type PublicKey, unsupportedProtocol } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { HostRecovery } from "../../../core/replica/index.ts";
-import { Supervisor } from "../../shared/async/index.ts";
-import {
-  AuditReports,
-  EvidenceDesk,
-  ExposureScan,
-  MirrorList,
-  PossessionDesk,
-} from "../accountability/index.ts";
-import {
-  ChangeDesk,
-  ClockWatch,
-  eraseUnneededKeys,
-  hasEntered,
-  hasMovedOn,
-  ProtocolAnnouncer,
-  RefoundingDesk,
-  SnapshotDesk,
-  SplitDesk,
-  TimeDesk,
-  writersMet,
-} from "../committee/index.ts";
-import { ShareDesk, ShareKeeper } from "../embargo/index.ts";
-import { ApprovalDesk, type Desk, FetchDesk, WaitingDesk, Ways } from "../publishing/index.ts";
-import { certificateCopier, GarbageCollector, Scrubber, Upkeep } from "../retention/index.ts";
-import { JointKeyDesk, JointSigner } from "../signing/index.ts";
+import { type Service, Supervisor } from "../../shared/async/index.ts";
+import { eraseUnneededKeys, hasEntered, hasMovedOn, writersMet } from "../committee/index.ts";
+import { certificateCopier } from "../retention/index.ts";
 import { contestIn, isAt, isPassed, stageIn } from "../store/index.ts";
 import { type Base, type Opened, openStage, type Stores } from "./base.ts";
+import { openFeatures } from "./feature.ts";
+import { features } from "./features.ts";
 import { type Here, leave, openHere } from "./here.ts";
 import type { Served } from "./http.ts";
 import type { Outside } from "./outside.ts";
-import { type Basis, type Play, playReader, playWriter } from "./roles.ts";
+import { type Basis, type EpochHost, type OpenRole, playReader, playWriter } from "./roles.ts";
 import { servedBy } from "./served.ts";
 import { discardDivergedState } from "./upgrade-repair.ts";
 
-/** A host in one epoch: its role, and the duties that answer others and its operator. */
-export type Epoch = Basis &
-  Play & {
-    readonly served: Served;
-    readonly collector: GarbageCollector;
-    /** Everything that runs in this epoch. Once it has stopped, all that was acknowledged is durable. */
-    readonly running: Supervisor;
-  };
-
-/** What an epoch gets from the host that enters it. */
-interface Entering extends Pick<Basis, "fatal" | "moveOn">, Stores {
-  readonly desk: Desk;
-}
+/** An open epoch: its context, its features and its services. */
+export type Epoch = Basis & {
+  readonly served: Served;
+  /** All services of this epoch. Once they have stopped, everything that was acknowledged is durable. */
+  readonly running: Supervisor;
+};
 
 /** The stage in which a host continues, and what it recovered for it. */
 interface Recovered extends Pick<Opened, "store" | "stage"> {
@@ -92,39 +60,35 @@ async function recoverStage(base: Base, stores: Stores, mayRepair: boolean): Pro
 }
 
 /** Opens the epoch that the host's data have reached. Throws STORAGE_*, KEY_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
-export async function openEpoch(base: Base, around: Outside, of: Entering): Promise<Epoch> {
-  const { config, home, nodeKey, neighbours, registers } = base;
-  const { store, stage, recovery, self, contested } = await recoverStage(
-    base,
-    of,
-    of.before === undefined,
-  );
+export async function openEpoch(host: EpochHost, around: Outside, stores: Stores): Promise<Epoch> {
+  const { config, nodeKey, neighbours, registers, verifier, fatal } = host;
+  const { keysDirectory, dataDirectory } = host.home;
+  const isStarting = stores.before === undefined;
+  const { store, stage, recovery, self, contested } = await recoverStage(host, stores, isStarting);
   const { network, newest, until } = stage;
-  const { keysDirectory, dataDirectory, genesisFile } = home;
-  const sources = await sourcesOf(base, newest);
-  const { fatal, moveOn } = of;
-  const stored: Here = openHere(base, {
-    ...{ network, newest, store, sources, fatal },
+  const sources = await sourcesOf(host, newest);
+  const storage: Here = openHere(host, {
+    network,
+    newest,
+    store,
+    sources,
+    fatal,
     messages: recovery.state.messages,
     // Readers fetch content from one another. Writers need it first, before they can say `held`.
     isTogether: self === undefined && config.sync.from.length === 0,
-    present: () => play.role,
+    present: () => context.role,
   });
   // While this host was down, the network may have skipped something that no longer throws in this release.
-  if (of.before === undefined) await stored.skips.learn();
-  const basis: Basis = {
-    ...{ ...base, ...stored, newest, sources, fatal, moveOn },
-    ...{ keysDirectory, dataDirectory, genesisFile },
-  };
+  if (isStarting) await storage.skips.learn();
   // This host has left the committee, or is not in it yet. Its earlier signing keys would only serve an attacker.
   if (stage.self === undefined && config.role === "writer" && network === newest)
     await eraseUnneededKeys({ network, nodeKey, keysDirectory, store, role: recovery });
-  const play: Play =
+  const { context, services, heard }: OpenRole =
     self === undefined
-      ? playReader(basis, { recovery, until, contested, broadcast: around.broadcast })
-      : await playWriter(basis, { self, recovery, openLinks: around.openLinks });
-  const { role, reader } = play;
-  const { content, heads, follow } = basis;
+      ? playReader({ host, storage }, { recovery, until, contested, broadcast: around.broadcast })
+      : await playWriter({ host, storage }, { self, recovery, openLinks: around.openLinks });
+  const { role, reader } = context;
+  const { content, heads, follow } = storage;
   neighbours.serve({
     network: newest,
     progress: () => reader?.progress ?? follow.progress,
@@ -133,71 +97,29 @@ export async function openEpoch(base: Base, around: Outside, of: Entering): Prom
       from: content.retainer.firstKept,
       trees: content.retainer.holdings.served.patterns,
     }),
-    heard: play.heard,
+    heard,
   });
-  await registers.enter({ ...basis, role }, { self, isWhole: recovery.maySign });
-  return withDuties({ ...basis, ...play }, of.desk);
+  await registers.enter(
+    { ...storage, nodeKey, verifier, fatal, keysDirectory, dataDirectory, role },
+    { self, isWhole: recovery.maySign },
+  );
+  return assembleEpoch({ host, storage, ...context }, services);
 }
 
-/** Adds the duties that writers and readers have. */
-function withDuties(of: Basis & Play, desk: Desk): Epoch {
-  const { store, content, writer, verifier, role, config } = of;
-  const audits = new AuditReports(of);
-  const upkeep = new Upkeep({ ...of, reports: () => audits.all() });
-  const [mirrors, snapshots, refounding] = [
-    new MirrorList(of),
-    new SnapshotDesk(of),
-    new RefoundingDesk(of),
-  ];
-  // Readers sign nothing that the order's time depends on.
-  const clocks = writer && new ClockWatch(of);
-  const signer = new JointSigner(of);
-  const exposure = new ExposureScan(of);
-  const served = servedBy(of, {
-    clocks,
-    ...{ audits, mirrors, snapshots, refounding },
-    desk: writer && desk,
-    evidence: new EvidenceDesk(of),
-    possession: new PossessionDesk({ ...of, onMissing: () => upkeep.miss() }),
-    changes: new ChangeDesk(of),
-    protocols: new ProtocolAnnouncer(of),
-    splits: new SplitDesk(of),
-    time: new TimeDesk(of),
-    shares: new ShareDesk(of, exposure),
-    jointKeys: new JointKeyDesk(of, exposure),
-    fetches: new FetchDesk(of),
-    approvals: new ApprovalDesk(role, verifier),
-    ways: new Ways(of),
-    waiting: new WaitingDesk({
-      ...{ network: of.network, role, blobs: store.blobs, fetcher: of.fetcher },
-      self: of.network.writers.find(({ nodeKey }) => nodeKey === of.nodeKey.publicKey)?.index,
-      witnessOf: (id) => writer?.witnessOf(id),
-      whyUnsigned: (id) => signer.problemOf(id),
-    }),
-  });
-  const reserves = (digest: Digest): boolean => signer.reserves(digest) || desk.reserves(digest);
-  const collector = new GarbageCollector(of, writer && { reserves });
-  const scrubber = new Scrubber(
-    {
-      ...{ blobs: store.blobs, state: store.state, fail: of.end },
-      wantBlob: (blob) => content.wantBlob(blob),
-    },
-    config.durability.scrub_days,
-  );
+/** Opens the features, and puts all services of the epoch in the order in which they start. */
+function assembleEpoch(epoch: Basis, roleServices: readonly Service[]): Epoch {
+  const { storage } = epoch;
+  const { use, services } = openFeatures(features, epoch);
   const running = new Supervisor();
   running.add(
-    { start: (signal) => signal.addEventListener("abort", () => leave(of), { once: true }) },
-    certificateCopier(of),
-    of.skips,
-    ...of.services,
-    { start: () => content.advance() },
-    ...[mirrors, snapshots, refounding, collector, upkeep, scrubber],
-    // A later protocol version may have other rules for shares.
-    ...(unsupportedProtocol(role.state) === undefined ? [new ShareKeeper(of), signer] : []),
-    exposure,
-    ...(clocks === undefined ? [] : [clocks]),
+    { start: (signal) => signal.addEventListener("abort", () => leave(storage), { once: true }) },
+    certificateCopier(storage),
+    storage.skips,
+    ...roleServices,
+    { start: () => storage.content.advance() },
+    ...services,
   );
-  return { ...of, served, collector, running };
+  return { ...epoch, served: servedBy(epoch, use), running };
 }
 
 /**

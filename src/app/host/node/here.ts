@@ -16,6 +16,10 @@ import { SkipKeeper } from "./skip-keeper.ts";
 /** What a host stores, fetches and serves in one epoch, whatever its role is. */
 export interface Here {
   readonly network: Network;
+  /** The same group in the newest epoch that this host knows. */
+  readonly newest: Network;
+  /** URLs of the hosts that this one follows. */
+  readonly sources: readonly string[];
   readonly store: HostStore;
   readonly archive: Archive;
   /** Wakes whoever waits for news of any kind. It closes when the host leaves the epoch. */
@@ -121,10 +125,27 @@ export function openHere(
     onError: end,
   });
   return {
-    skips,
+    network,
+    newest: of.newest,
+    sources: of.sources,
+    store,
+    archive,
+    news,
+    fetcher,
+    intake,
+    errands,
+    content,
     unsealer,
-    ...{ network, store, archive, news, fetcher, errands, content, files, heads, feed, follow },
-    ...{ intake, tickets, log, metrics, isTrusted, end },
+    files,
+    heads,
+    feed,
+    follow,
+    skips,
+    tickets,
+    log,
+    metrics,
+    isTrusted,
+    end,
   };
 }
 

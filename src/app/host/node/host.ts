@@ -13,6 +13,7 @@ import { type Base, openBase } from "./base.ts";
 import { type Epoch, openEpoch } from "./epoch.ts";
 import { leave, rememberSplit } from "./here.ts";
 import { type Outside, outside } from "./outside.ts";
+import type { EpochHost } from "./roles.ts";
 
 /** A running host. */
 export interface RunningNode {
@@ -73,7 +74,8 @@ class Host {
     this.#base = base;
     this.#around = around;
     this.#desk = new Desk(base.verifier, () => {
-      const { network, store, fetcher, intake, writer } = this.#now;
+      const { storage, writer } = this.#now;
+      const { network, store, fetcher, intake } = storage;
       const { lists } = fetcher;
       return {
         network,
@@ -117,7 +119,7 @@ class Host {
       // Answers the clients that still wait, before the gateway closes.
       {
         stop: () => {
-          if (this.#epoch !== undefined) leave(this.#epoch);
+          if (this.#epoch !== undefined) leave(this.#epoch.storage);
           this.#base.tickets.stop();
         },
       },
@@ -133,7 +135,7 @@ class Host {
     );
     this.#beginning = this.#services.start();
     await this.#beginning;
-    const { network, heads } = this.#now;
+    const { network, heads } = this.#now.storage;
     const { group, epoch } = network;
     log.info(
       {
@@ -151,14 +153,17 @@ class Host {
   }
 
   #open(): Promise<Epoch> {
-    return openEpoch(this.#base, this.#around, {
+    const host: EpochHost = {
+      ...this.#base,
+      desk: this.#desk,
+      fatal: (error) => this.#fatal(error),
+      moveOn: () => this.#moveOn(),
+    };
+    return openEpoch(host, this.#around, {
       before: this.#store,
       onStore: (store) => {
         this.#store = store;
       },
-      desk: this.#desk,
-      fatal: (error) => this.#fatal(error),
-      moveOn: () => this.#moveOn(),
     });
   }
 
@@ -167,7 +172,7 @@ class Host {
     const epoch = this.#now;
     await epoch.running.start();
     epoch.writer?.resubmit(left);
-    for (const split of splitsIn(this.#base.genesisText)) rememberSplit(epoch, split);
+    for (const split of splitsIn(this.#base.genesisText)) rememberSplit(epoch.storage, split);
   }
 
   #fatal(error: unknown): void {
@@ -205,14 +210,14 @@ class Host {
     // again could order them twice.
     const isWhole = before.role.state.membership.next !== undefined;
     this.#epoch = await this.#open();
-    const { network, writer } = this.#now;
+    const { storage, writer } = this.#now;
     const kept = isWhole && writer !== undefined ? left : [];
     this.#base.tickets.stop(new Set(kept.map(({ ticket }) => ticket)));
     if (this.#isStopped) return;
     this.#beginning = this.#begin(kept);
     await this.#beginning;
     const role = writer === undefined ? "follower" : "writer";
-    this.#base.log.info({ epoch: network.epoch, role }, "the host continues in this epoch");
+    this.#base.log.info({ epoch: storage.network.epoch, role }, "the host continues in this epoch");
   }
 
   async stop(): Promise<void> {

@@ -1,24 +1,5 @@
 import type { FastifyInstance } from "fastify";
-import {
-  type AuditReports,
-  accountabilityRoutes,
-  type EvidenceDesk,
-  type MirrorList,
-  type PossessionDesk,
-} from "../accountability/index.ts";
-import {
-  type ChangeDesk,
-  epochRoutes,
-  type ProtocolAnnouncer,
-  type RefoundingDesk,
-  type SnapshotDesk,
-  type SplitDesk,
-  splitRoutes,
-  type TimeDesk,
-  timeRoute,
-} from "../committee/index.ts";
 import { type NeighbourHost, neighbourRoutes } from "../discovery/index.ts";
-import { type ShareDesk, shareRoutes } from "../embargo/index.ts";
 import { type FileIndex, filePlacesRoute } from "../file-index/index.ts";
 import {
   blobRoutes,
@@ -35,37 +16,13 @@ import {
   skipRoute,
   treeRoutes,
 } from "../gateway/index.ts";
-import {
-  type ApprovalDesk,
-  type Desk,
-  type FetchDesk,
-  publishRoutes,
-  type WaitingDesk,
-  type Ways,
-} from "../publishing/index.ts";
 import { type OwnRegisters, registerRoutes } from "../register-service/index.ts";
-import { type JointKeyDesk, jointKeyRoutes } from "../signing/index.ts";
+import type { FeatureLookup } from "./feature.ts";
+import { accountabilityFeature, features } from "./features.ts";
 
 /** A host in one epoch, as its public HTTP service sees it. */
 export interface Served extends GatewayHost {
-  readonly evidence: EvidenceDesk;
-  readonly possession: PossessionDesk;
-  readonly audits: AuditReports;
-  readonly mirrors: MirrorList;
-  readonly changes: ChangeDesk;
-  readonly protocols: ProtocolAnnouncer;
-  readonly snapshots: SnapshotDesk;
-  readonly refounding: RefoundingDesk;
-  readonly splits: SplitDesk;
-  readonly time: TimeDesk;
-  readonly shares: ShareDesk;
-  readonly jointKeys: JointKeyDesk;
-  /** Takes updates from publishers. Readers have none. */
-  readonly desk: Desk | undefined;
-  readonly fetches: FetchDesk;
-  readonly approvals: ApprovalDesk;
-  readonly waiting: WaitingDesk;
-  readonly ways: Ways;
+  readonly use: FeatureLookup;
   readonly registers: OwnRegisters;
   readonly neighbours: NeighbourHost;
   readonly files: FileIndex;
@@ -89,18 +46,12 @@ export async function openGateway(
   eventsRoute(server, now);
   mirrorPages(server, now);
   consolePage(server);
-  accountabilityRoutes(server, now);
-  epochRoutes(server, now);
-  splitRoutes(server, () => now().splits);
-  timeRoute(server, () => now().time);
-  shareRoutes(server, () => now().shares);
-  jointKeyRoutes(server, () => now().jointKeys);
-  publishRoutes(server, now);
+  for (const feature of features) feature.routes?.(server, () => now().use(feature));
   registerRoutes(server, () => now().registers);
   neighbourRoutes(server, () => now().neighbours);
   filePlacesRoute(server, () => now().files);
   treeRoutes(server, now, (exchange, answer) =>
-    signAnswer({ ...exchange, by: now().possession }, answer),
+    signAnswer({ ...exchange, by: now().use(accountabilityFeature).possession }, answer),
   );
   return { server, port: await listenOn(server, listen) };
 }

@@ -5,7 +5,7 @@ import {
   unsupportedProtocol,
 } from "../../../core/base/index.ts";
 import type { Progress } from "../../../core/broadcast/index.ts";
-import type { Network, NetworkParent } from "../../../core/committee/index.ts";
+import type { NetworkParent } from "../../../core/committee/index.ts";
 import type { DetectorChoice } from "../../../core/opinion/index.ts";
 import { FollowerHost, type HostRecovery, WriterHost } from "../../../core/replica/index.ts";
 import { sodiumSigner } from "../../../io/signatures/index.ts";
@@ -22,21 +22,17 @@ import {
   whyContested,
 } from "../committee/index.ts";
 import { type Config, splitEndpoint, version } from "../config/index.ts";
-import { Witness } from "../publishing/index.ts";
+import { type Desk, Witness } from "../publishing/index.ts";
 import type { Base } from "./base.ts";
 import { type Here, viewOf } from "./here.ts";
 import type { Outside } from "./outside.ts";
 import { Reader } from "./reader.ts";
 import { Writer } from "./writer.ts";
 
-/** A host in one epoch, before it has a role. */
-export interface Basis extends Here, Omit<Base, keyof Here> {
-  /** The same group in the newest epoch that this host knows. */
-  readonly newest: Network;
-  readonly sources: readonly string[];
-  readonly keysDirectory: string;
-  readonly dataDirectory: string;
-  readonly genesisFile: string;
+/** What a running host offers to each of its epochs. */
+export interface EpochHost extends Base {
+  /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
+  readonly desk: Desk;
   /** Ends the host. */
   readonly fatal: (error: unknown) => void;
   /**
@@ -46,26 +42,40 @@ export interface Basis extends Here, Omit<Base, keyof Here> {
   readonly moveOn: () => void;
 }
 
-/** The role of a host in one epoch, and the duties that only this role has. */
-export type Play = {
-  readonly services: readonly Service[];
-  /** Takes another host's report of how far it is. */
-  readonly heard: (url: string, progress: Progress) => void;
-} & (
+/** The role of a host in one epoch. `writer` or `reader` is the same object as `role`, and the other is `undefined`. */
+export type Play =
   | { readonly role: Writer; readonly writer: Writer; readonly reader: undefined }
-  | { readonly role: Reader; readonly writer: undefined; readonly reader: Reader }
-);
+  | { readonly role: Reader; readonly writer: undefined; readonly reader: Reader };
+
+/** The parts of an epoch that exist before the host has a role. */
+interface RoleDeps {
+  readonly host: EpochHost;
+  readonly storage: Here;
+}
+
+/** A host in one epoch: `host` outlives the epoch, `storage` and `role` are created for it. */
+export type Basis = RoleDeps & Play;
+
+/** A role, and the services that only this role has. */
+export interface OpenRole {
+  readonly context: Play;
+  readonly services: readonly Service[];
+  /** Handles another host's report of its progress. */
+  readonly heard: (url: string, progress: Progress) => void;
+}
 
 /** Assembles a writer with its keys. Throws KEY_*. */
 export async function playWriter(
-  of: Basis,
+  { host, storage }: RoleDeps,
   options: {
     readonly self: Author;
     readonly openLinks: Outside["openLinks"];
     readonly recovery: HostRecovery;
   },
-): Promise<Play> {
-  const { network, verifier, keysDirectory, log } = of;
+): Promise<OpenRole> {
+  const { config, genesisText, neighbours, nodeKey, verifier, fatal, moveOn } = host;
+  const { keysDirectory, dataDirectory, genesisFile } = host.home;
+  const { network, store, log } = storage;
   const { self, recovery, openLinks } = options;
   const member = defined(network.configuration.members[self], "a writer is a member");
   const keys = await keysNamedBy(member, keysDirectory);
@@ -74,15 +84,17 @@ export async function playWriter(
       {},
       "guard or log cannot vouch for what was signed: following until it is safe to sign",
     );
-  const writer = new Writer(of, {
-    ...{ self, verifier },
-    machine: writerMachine(of, { self, recovery, keys }),
-    witness: new Witness(of),
-    connect: (to) => openLinks(linkOptions(of, self, to)),
+  const writer = new Writer(storage, {
+    self,
+    verifier,
+    machine: writerMachine({ host, storage }, { self, recovery, keys }),
+    witness: new Witness({ config, store, dataDirectory, log }),
+    connect: (to) => openLinks(linkOptions({ host, storage }, self, to)),
   });
-  const splits = new SplitFollower({ ...of, writer });
-  const end = new EpochEnd({ ...of, writer });
-  const auditor = new Auditor({ ...of, writer, challenger: new Challenger(of) });
+  const deps = { ...storage, config, neighbours, nodeKey, verifier, writer };
+  const splits = new SplitFollower({ ...deps, genesisFile, genesisText, fatal });
+  const end = new EpochEnd({ ...deps, keysDirectory, moveOn });
+  const auditor = new Auditor({ ...deps, challenger: new Challenger(deps) });
   writer.events
     .on("split", (wire, isMine) => void splits.follow(wire, isMine))
     .on("epoch", () => end.look())
@@ -91,7 +103,7 @@ export async function playWriter(
       (peer) => void end.seekAt(defined(network.writers[peer], "a peer is a writer").http),
     )
     .on("complete", (changes) => void auditor.published(changes));
-  const heard: Play["heard"] = (url, { epoch }) => end.heard(url, epoch);
+  const heard: OpenRole["heard"] = (url, { epoch }) => end.heard(url, epoch);
   // A mark beside the keys says that this host signs in this epoch. It must be durable before the first signature.
   const mark: Service = {
     start: async () => {
@@ -104,25 +116,31 @@ export async function playWriter(
         );
     },
   };
+  const consents: Service = {
+    start: () => restoreConsents({ network, nodeKey, verifier, dataDirectory }, writer),
+  };
   return {
-    ...{ role: writer, writer, reader: undefined, heard },
-    services: [mark, writer, { start: () => restoreConsents(of, writer) }, splits, end, auditor],
+    context: { role: writer, writer, reader: undefined },
+    services: [mark, writer, consents, splits, end, auditor],
+    heard,
   };
 }
 
 function writerMachine(
-  of: Basis,
+  { host, storage }: RoleDeps,
   by: { readonly self: Author; readonly recovery: HostRecovery; readonly keys: RoleKeys },
 ): WriterHost {
-  const { config, network, verifier, nodeKey } = of;
+  const { config, verifier, nodeKey } = host;
   const { self, recovery, keys } = by;
   return new WriterHost({
-    ...{ network, verifier, recovery },
+    network: storage.network,
+    verifier,
+    recovery,
     author: self,
     blockSigner: sodiumSigner(keys.block),
     cosignSigner: sodiumSigner(keys.cosign),
     hostSigner: nodeKey.signer,
-    view: viewOf(of),
+    view: viewOf(storage),
     detector: detectorOf(config),
     isPublishing: config.opinion.publish,
     pacing: {
@@ -148,7 +166,7 @@ function detectorOf({ opinion }: Config): DetectorChoice {
 }
 
 function linkOptions(
-  { config, network, nodeKey, log, metrics }: Basis,
+  { host: { config, nodeKey }, storage: { network, log, metrics } }: RoleDeps,
   self: Author,
   writer: Writer,
 ): Parameters<Outside["openLinks"]>[0] {
@@ -185,7 +203,7 @@ function linkOptions(
 
 /** Assembles a reader. */
 export function playReader(
-  of: Basis,
+  { host, storage }: RoleDeps,
   options: {
     readonly recovery: HostRecovery;
     readonly until: NetworkParent["at"] | undefined;
@@ -196,8 +214,9 @@ export function playReader(
      */
     readonly contested: readonly PublicKey[] | undefined;
   },
-): Play {
-  const { network, verifier, config, neighbours } = of;
+): OpenRole {
+  const { config, neighbours, nodeKey, verifier, moveOn } = host;
+  const { network, newest, sources } = storage;
   const { recovery, until, broadcast, contested } = options;
   const unsupported = unsupportedProtocol(recovery.state);
   const machine = new FollowerHost({
@@ -205,18 +224,27 @@ export function playReader(
     verifier,
     // After a downgrade, the log may have batches that only the later release can execute. They stay there for it.
     recovery: unsupported === undefined ? recovery : { ...recovery, records: [] },
-    view: viewOf(of),
+    view: viewOf(storage),
     ...(until === undefined ? {} : { until }),
   });
   const isFree = config.sync.from.length === 0;
-  const reader = new Reader(of, {
-    ...{ machine, verifier, broadcast, newest: of.newest, moveOn: of.moveOn, sources: of.sources },
+  const reader = new Reader(storage, {
+    machine,
+    verifier,
+    broadcast,
+    newest,
+    moveOn,
+    sources,
     neighbours: isFree ? neighbours : undefined,
   });
   if (contested !== undefined) reader.halt(whyContested(contested));
   if (unsupported !== undefined) reader.requireUpgrade(unsupported);
   const mayJoin = config.role === "writer" && unsupported === undefined;
-  const duties = mayJoin ? [new Joining({ ...of, role: reader })] : [];
-  const heard: Play["heard"] = (url, progress) => reader.heard(url, progress);
-  return { role: reader, writer: undefined, reader, heard, services: [reader, ...duties] };
+  const duties = mayJoin ? [new Joining({ ...storage, nodeKey, role: reader })] : [];
+  const heard: OpenRole["heard"] = (url, progress) => reader.heard(url, progress);
+  return {
+    context: { role: reader, writer: undefined, reader },
+    services: [reader, ...duties],
+    heard,
+  };
 }

@@ -5,47 +5,34 @@ import {
   type PendingUpdate,
 } from "../../../core/mirror/index.ts";
 import { BucketError } from "../../../io/ports/index.ts";
-import type { ClockWatch } from "../committee/index.ts";
 import { Offers } from "../content/index.ts";
-import { type NeighbourHost } from "../discovery/index.ts";
+import type { NeighbourHost } from "../discovery/index.ts";
 import { type GatewayHost, heightAt, type PendingReport, traceOf } from "../gateway/index.ts";
 import { signedCheckpointOf } from "../signing/index.ts";
+import type { FeatureLookup } from "./feature.ts";
+import { accountabilityFeature } from "./features.ts";
 import type { Served } from "./http.ts";
 import { remembered } from "./remembered.ts";
-import type { Basis, Play } from "./roles.ts";
+import type { Basis } from "./roles.ts";
 import { statusOf } from "./status.ts";
 
-/** The duties that answer requests themselves. */
-type Duties = Pick<
-  Served,
-  | "evidence"
-  | "possession"
-  | "audits"
-  | "mirrors"
-  | "changes"
-  | "protocols"
-  | "snapshots"
-  | "refounding"
-  | "splits"
-  | "time"
-  | "shares"
-  | "jointKeys"
-  | "desk"
-  | "approvals"
-  | "fetches"
-  | "waiting"
-  | "ways"
-> & { readonly clocks: ClockWatch | undefined };
-
 /** Creates what the HTTP service sees of a host in one epoch. */
-export function servedBy(of: Basis & Play, { clocks, ...duties }: Duties): Served {
-  const { config, network, archive, store, heads, feed, news, role, writer } = of;
+export function servedBy(epoch: Basis, use: FeatureLookup): Served {
+  const { storage, role, writer } = epoch;
+  const { config, genesisText, registers } = epoch.host;
+  const { network, archive, store, heads, feed, files, follow, news } = storage;
+  const { evidence, mirrors } = use(accountabilityFeature);
   const host: Served = {
-    ...{ network, archive, genesisText: of.genesisText, blobs: store.blobs },
-    ...duties,
-    registers: of.registers,
-    neighbours: neighboursOf(of),
-    files: of.files,
+    network,
+    archive,
+    genesisText,
+    blobs: store.blobs,
+    use,
+    evidence,
+    mirrors,
+    registers,
+    neighbours: neighboursOf(epoch),
+    files,
     appendBy: writer === undefined ? "nobody" : config.log.append,
     get head() {
       return heads.newest;
@@ -59,18 +46,18 @@ export function servedBy(of: Basis & Play, { clocks, ...duties }: Duties): Serve
     get policy() {
       return role.state.policy;
     },
-    signedCheckpoint: () => signedCheckpointOf({ ...of, state: store.state }),
-    ...treesOf(of),
+    signedCheckpoint: () => signedCheckpointOf({ network, archive, role, state: store.state }),
+    ...treesOf(epoch),
     duplicates: remembered(duplicatesForMs, () => {
       // The answers count for the next requests.
-      void duties.mirrors.ask();
-      const good = duties.mirrors.rows().filter(({ problem }) => problem === undefined);
+      void mirrors.ask();
+      const good = mirrors.rows().filter(({ problem }) => problem === undefined);
       return good.map(({ url }) => url);
     }),
-    status: () => statusOf({ ...of, clocks, snapshots: duties.snapshots }),
-    pending: (id) => pendingOf(of, id),
-    follow: (after, wait) => of.follow.after(after, wait),
-    outline: (after) => of.follow.outline(after, writer?.newest()),
+    status: () => statusOf(epoch, use),
+    pending: (id) => pendingOf(epoch, id),
+    follow: (after, wait) => follow.after(after, wait),
+    outline: (after) => follow.outline(after, writer?.newest()),
     settled: async (id, wait) => {
       const isCertified = (): boolean => {
         // A client whose update lacks approvals is told so at once.
@@ -95,13 +82,8 @@ export function servedBy(of: Basis & Play, { clocks, ...duties }: Duties): Serve
 
 /** Which heights and trees are served, and where others are. */
 function treesOf({
-  config,
-  network,
-  archive,
-  content,
-  heads,
-  neighbours,
-  registers,
+  host: { config, neighbours, registers },
+  storage: { network, archive, content, heads },
 }: Basis): Required<
   Pick<
     GatewayHost,
@@ -132,7 +114,8 @@ function treesOf({
 /** Number of hosts that are offered the same content at once. A reader offers it to more, to spare the writers. */
 const copies = { writer: 2, reader: 4 };
 
-function neighboursOf({ neighbours, store, fetcher, intake, reader }: Basis & Play): NeighbourHost {
+function neighboursOf({ host: { neighbours }, storage, reader }: Basis): NeighbourHost {
+  const { store, fetcher, intake } = storage;
   const { arriving, lists } = fetcher;
   const offers = new Offers(store.blobs, {
     ...{ arriving, lists },
@@ -153,7 +136,10 @@ function neighboursOf({ neighbours, store, fetcher, intake, reader }: Basis & Pl
 /** Every answer names other mirrors. Their list is reused for this long, milliseconds. */
 const duplicatesForMs = 5000;
 
-function pendingOf({ network, role, writer }: Basis & Play, id: Digest): PendingReport | undefined {
+function pendingOf(
+  { storage: { network }, role, writer }: Basis,
+  id: Digest,
+): PendingReport | undefined {
   const pending = role.state.pending.get(id);
   if (pending === undefined) return undefined;
   const heldBy = [...pending.heldBy].map((author) => network.writers[author]?.name ?? "");

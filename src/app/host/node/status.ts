@@ -2,17 +2,18 @@ import { type Author, type PublicKey, toBase64 } from "../../../core/base/index.
 import type { Network } from "../../../core/committee/index.ts";
 import { decodeLeaf } from "../../../core/mirror/index.ts";
 import type { OpinionView } from "../../../core/replica/index.ts";
-import { type ClockWatch, protocolStatus, type SnapshotDesk } from "../committee/index.ts";
+import { protocolStatus } from "../committee/index.ts";
 import { version } from "../config/index.ts";
 import type { HostStatus } from "../gateway/index.ts";
-import type { Basis, Play } from "./roles.ts";
-
-type Present = Basis &
-  Play & { readonly snapshots: SnapshotDesk; readonly clocks: ClockWatch | undefined };
+import type { FeatureLookup } from "./feature.ts";
+import { epochsFeature, timeFeature } from "./features.ts";
+import type { Basis } from "./roles.ts";
 
 /** Returns what `status.json` says of a host. */
-export function statusOf(of: Present): HostStatus {
-  const { config, network, archive, heads, nodeKey, role, writer, reader } = of;
+export function statusOf(epoch: Basis, use: FeatureLookup): HostStatus {
+  const { role, writer, reader } = epoch;
+  const { config, nodeKey } = epoch.host;
+  const { network, archive, heads } = epoch.storage;
   const vitals = writer?.vitals;
   const { state } = role;
   const leaf = archive.height(heads.servedHeight)?.leaf;
@@ -37,7 +38,7 @@ export function statusOf(of: Present): HostStatus {
     isSigning: vitals?.isSigning,
     opinions:
       vitals && opinionsOf(vitals.opinions, state.convicted, { network, self: nodeKey.publicKey }),
-    note: noteOf(of),
+    note: noteOf(epoch, use),
     upstream: reader?.upstream,
     version,
     faults: network.faults,
@@ -46,27 +47,28 @@ export function statusOf(of: Present): HostStatus {
 }
 
 /** Why a writer does not sign, or what a host waits for. */
-function noteOf(of: Present): string | undefined {
-  const { writer, reader, snapshots, clocks } = of;
+function noteOf(epoch: Basis, use: FeatureLookup): string | undefined {
+  const { writer, reader } = epoch;
   if (writer?.hasLeft === true)
     return "joined a group that splits off, and waits until all its members have signed; see: smalti split show";
   const returning = writer?.vitals.returning;
   if (returning !== undefined)
     return `following until it is safe to sign: ${returning.answers} of ${returning.needed} answers`;
-  const { progress } = snapshots;
+  const { progress } = use(epochsFeature).snapshots;
   if (progress !== undefined)
     return `fetching a snapshot of the state: ${progress.pieces} of ${progress.of} pieces`;
-  return reader?.problem ?? registersNote(of) ?? startingNote(of) ?? clocks?.note;
+  const { clocks } = use(timeFeature);
+  return reader?.problem ?? registersNote(epoch) ?? startingNote(epoch) ?? clocks?.note;
 }
 
 /** Progress of a new writer that already orders, but still lacks registers. */
-function registersNote({ registers }: Present): string | undefined {
-  const { progress } = registers;
+function registersNote({ host }: Basis): string | undefined {
+  const { progress } = host.registers;
   return progress && `fetching registers from earlier writers: ${progress.taken} so far`;
 }
 
 /** Says that a host has just started: a writer without links to a quorum yet, or a reader without a source. */
-function startingNote({ network, writer, reader }: Present): string | undefined {
+function startingNote({ storage: { network }, writer, reader }: Basis): string | undefined {
   if (writer === undefined)
     return reader?.upstream === undefined ? "starting: no source has answered yet" : undefined;
   const { peers, opinions } = writer.vitals;

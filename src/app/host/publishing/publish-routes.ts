@@ -20,17 +20,18 @@ type DeskHandler = (
 
 const base = "/.smalti/v1/updates";
 
+/** The services behind the routes for publishers. */
+export interface PublishingServices {
+  /** Only writers have one. */
+  readonly desk: Desk | undefined;
+  readonly fetches: FetchDesk;
+  readonly approvals: ApprovalDesk;
+  readonly waiting: WaitingDesk;
+  readonly ways: Ways;
+}
+
 /** Serves publishers. Hosts that are not writers answer NOT_A_WRITER. */
-export function publishRoutes(
-  server: FastifyInstance,
-  now: () => {
-    readonly desk: Desk | undefined;
-    readonly fetches: FetchDesk;
-    readonly approvals: ApprovalDesk;
-    readonly waiting: WaitingDesk;
-    readonly ways: Ways;
-  },
-): void {
+export function publishRoutes(server: FastifyInstance, now: () => PublishingServices): void {
   const on = (handle: DeskHandler): Handler => withDesk(() => now().desk, handle);
   const records = { bodyLimit: limits.messageBytesMax };
   server.post(
