@@ -6,15 +6,15 @@ import type { LoadedKey } from "../../../io/files/index.ts";
 import { askBytes } from "../../shared/http/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 
-/** Time for which a report is reused before it is made or fetched again, milliseconds. */
-const freshMs = 5000;
+/** Time for which a report is cached before it is created or fetched again, milliseconds. */
+const cacheMs = 5000;
 
-interface Kept {
+interface CachedReport {
   readonly wire: Uint8Array | undefined;
   readonly atMs: number;
 }
 
-interface ReportParts {
+interface AuditReportsDeps {
   readonly network: Network;
   /** The same group in the newest epoch that this host knows. */
   readonly newest: Network;
@@ -23,61 +23,61 @@ interface ReportParts {
   readonly neighbours: Pick<Neighbours, "roll">;
 }
 
-/** The writers' reports on their audits: this host's own, and those of the others, which it fetches and passes on. */
+/** The writers' audit reports: this host's own, and those of the other writers, which it fetches and relays. */
 export class AuditReports {
-  readonly #parts: ReportParts;
+  readonly #deps: AuditReportsDeps;
   /** Bound: one report per writer, up to `auditReportBytesMax`. */
-  readonly #kept = new Map<PublicKey, Kept>();
+  readonly #cache = new Map<PublicKey, CachedReport>();
   /** Bound: one per writer. */
-  readonly #asking = new Map<PublicKey, Promise<Uint8Array | undefined>>();
+  readonly #refreshing = new Map<PublicKey, Promise<Uint8Array | undefined>>();
 
-  constructor(parts: ReportParts) {
-    this.#parts = parts;
+  constructor(deps: AuditReportsDeps) {
+    this.#deps = deps;
   }
 
   /** Returns the report of a writer; `undefined` for any other host, or if no report is available. */
   async of(key: PublicKey): Promise<Uint8Array | undefined> {
-    const writer = this.#parts.newest.writers.find(({ nodeKey }) => nodeKey === key);
+    const writer = this.#deps.newest.writers.find(({ nodeKey }) => nodeKey === key);
     if (writer === undefined) return undefined;
-    const kept = this.#kept.get(key);
-    if (kept !== undefined && performance.now() < kept.atMs + freshMs) return kept.wire;
-    const asking = this.#asking.get(key) ?? this.#bring(key, writer.http, kept);
-    this.#asking.set(key, asking);
-    return asking.finally(() => this.#asking.delete(key));
+    const cached = this.#cache.get(key);
+    if (cached !== undefined && performance.now() < cached.atMs + cacheMs) return cached.wire;
+    const refreshing = this.#refreshing.get(key) ?? this.#refresh(key, writer.http, cached);
+    this.#refreshing.set(key, refreshing);
+    return refreshing.finally(() => this.#refreshing.delete(key));
   }
 
-  async #bring(
+  async #refresh(
     key: PublicKey,
     http: string,
-    before: Kept | undefined,
+    previous: CachedReport | undefined,
   ): Promise<Uint8Array | undefined> {
-    const isOwn = key === this.#parts.nodeKey.publicKey;
-    const found = isOwn ? this.#own() : await this.#asked(http, key);
-    const wire = found ?? before?.wire;
-    this.#kept.set(key, { wire, atMs: performance.now() });
+    const isOwn = key === this.#deps.nodeKey.publicKey;
+    const fresh = isOwn ? this.#createOwn() : await this.#fetch(http, key);
+    const wire = fresh ?? previous?.wire;
+    this.#cache.set(key, { wire, atMs: performance.now() });
     return wire;
   }
 
-  #own(): Uint8Array | undefined {
-    const { neighbours, network, nodeKey } = this.#parts;
+  #createOwn(): Uint8Array | undefined {
+    const { neighbours, network, nodeKey } = this.#deps;
     const rows = neighbours.roll?.rows();
     const madeS = Math.floor(Date.now() / 1000);
     return rows && signReport(network.group, { madeS, rows }, nodeKey.signer);
   }
 
   /** Fetches the report of another writer. Returns it only if that writer signed it. */
-  async #asked(http: string, key: PublicKey): Promise<Uint8Array | undefined> {
-    const { network, verifier } = this.#parts;
+  async #fetch(http: string, key: PublicKey): Promise<Uint8Array | undefined> {
+    const { network, verifier } = this.#deps;
     const url = `${http}/.smalti/v1/audits/${key}`;
-    const patience = { timeoutMs: 3000 };
-    const wire = await askBytes(url, limits.auditReportBytesMax, patience).catch(() => undefined);
+    const options = { timeoutMs: 3000 };
+    const wire = await askBytes(url, limits.auditReportBytesMax, options).catch(() => undefined);
     const report = wire && readReport(wire, { group: network.group, verifier });
     return report?.ok && report.value.by === key ? wire : undefined;
   }
 
   /** Returns the reports of all writers, as far as they are available. */
   async all(): Promise<readonly AuditReport[]> {
-    const { network, newest, verifier } = this.#parts;
+    const { network, newest, verifier } = this.#deps;
     const wires = await Promise.all(newest.writers.map(({ nodeKey }) => this.of(nodeKey)));
     return wires.flatMap((wire) => {
       const report = wire && readReport(wire, { group: network.group, verifier });

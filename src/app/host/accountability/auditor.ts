@@ -19,14 +19,14 @@ import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import type { Challenger, Question } from "./challenger.ts";
 
-/** Interval at which the writer looks for mirrors whose audit is due, milliseconds. */
-const lookEveryMs = 1000;
+/** Interval at which the writer polls for mirrors whose audit is due, milliseconds. */
+const pollEveryMs = 1000;
 const mirrorsAtOnce = 4;
-/** Files that one audit asks for, at most. */
+/** Most files that one audit challenges. */
 const filesAtOnce = 4;
 const timeoutMs = 5000;
 
-interface AuditorParts {
+interface AuditorDeps {
   readonly network: Network;
   readonly nodeKey: LoadedKey;
   readonly config: Pick<Config, "durability">;
@@ -42,21 +42,21 @@ interface AuditorParts {
 }
 
 /**
- * Audits all mirrors that a writer knows: asks each for random files among those that it claims to hold. The results
- * are in this writer's report, and a wrong answer convicts the mirror.
+ * Audits all mirrors that a writer knows: challenges each for random files among those that it claims to hold. The
+ * results go into this writer's audit report, and a wrong response convicts the mirror.
  */
 export class Auditor implements Service {
-  readonly #parts: AuditorParts;
+  readonly #deps: AuditorDeps;
   readonly #random = new Prng(randomBytes(4).readUInt32BE(0));
   #running: Promise<void> | undefined;
 
-  constructor(parts: AuditorParts) {
-    this.#parts = parts;
+  constructor(deps: AuditorDeps) {
+    this.#deps = deps;
   }
 
   start(signal: AbortSignal): void {
-    this.#running = every(lookEveryMs, signal, () =>
-      Promise.all(Array.from({ length: mirrorsAtOnce }, () => this.#next(signal))),
+    this.#running = every(pollEveryMs, signal, () =>
+      Promise.all(Array.from({ length: mirrorsAtOnce }, () => this.#auditNext(signal))),
     );
   }
 
@@ -66,20 +66,20 @@ export class Auditor implements Service {
 
   /** Challenges another writer to prove that it has the content of a new height. */
   async published(changes: Digest): Promise<void> {
-    const { network, nodeKey, fetcher, challenger, writer, log } = this.#parts;
-    const others = network.writers.filter((one) => one.nodeKey !== nodeKey.publicKey);
+    const { network, nodeKey, fetcher, challenger, writer, log } = this.#deps;
+    const others = network.writers.filter((member) => member.nodeKey !== nodeKey.publicKey);
     try {
       const list = await fetcher.lists.read(changes);
       const wire = await challenger.onPublished(list, others);
       if (wire !== undefined) writer.push({ type: "evidence", wire });
     } catch (error) {
-      log.debug({ reason: String(error) }, "no challenge made");
+      log.debug({ reason: String(error) }, "cannot challenge another writer");
     }
   }
 
-  /** Audits the next mirror. The signal cancels that, because mirrors may answer as slowly as they like. */
-  async #next(signal: AbortSignal): Promise<void> {
-    const { neighbours, archive, log, nodeKey } = this.#parts;
+  /** Audits the next mirror. The signal cancels the audit, because a mirror may respond arbitrarily slowly. */
+  async #auditNext(signal: AbortSignal): Promise<void> {
+    const { neighbours, archive, log, nodeKey } = this.#deps;
     const { roll } = neighbours;
     const record = roll?.due(Date.now() / 1000);
     if (roll === undefined || record === undefined) return;
@@ -87,7 +87,7 @@ export class Auditor implements Service {
     try {
       if (archive.isConvicted(key)) return roll.forget(key);
       const isOwn = key === nodeKey.publicKey;
-      const outcome = isOwn ? this.#ofItself() : await this.#audit(record, signal);
+      const outcome = isOwn ? this.#ownOutcome() : await this.#audit(record, signal);
       // A cancelled audit says nothing about the mirror.
       if (signal.aborted) return;
       if (outcome === "convicted") roll.forget(key);
@@ -98,94 +98,100 @@ export class Auditor implements Service {
   }
 
   /** The result for this writer itself. It counts as one report among those of all writers. */
-  #ofItself(): AuditOutcome {
-    return this.#parts.content.isWhole ? "right" : "missing";
+  #ownOutcome(): AuditOutcome {
+    return this.#deps.content.isWhole ? "right" : "missing";
   }
 
   async #audit(record: SignedRecord, signal: AbortSignal): Promise<AuditOutcome | "convicted"> {
-    const { network, neighbours, challenger, writer: self } = this.#parts;
+    const { network, neighbours, challenger, writer: self } = this.#deps;
     const { key, url: http } = record;
     const { reach } = neighbours;
-    const height = await heightOf(record, { signal, reach });
+    const height = await fetchHeight(record, { signal, reach });
     if (height === undefined) return "unreachable";
-    if (height < this.#settled) return "missing";
+    if (height < this.#expectedHeight) return "missing";
     const writer = network.writers.find(({ nodeKey }) => nodeKey === key);
     const host = { name: writer?.name ?? "a reader", http, nodeKey: key };
-    const questions = await this.#questions(record, height);
-    if (questions.length === 0) return "nothing to ask";
-    for (const question of questions) {
-      const answered = await challenger.ask(host, question, signal);
-      if (answered.result === "unanswered") return "missing";
-      if (answered.result !== "wrong") continue;
-      self.push({ type: "evidence", wire: answered.proof });
+    const challenges = await this.#createChallenges(record, height);
+    if (challenges.length === 0) return "nothing to ask";
+    for (const challenge of challenges) {
+      const outcome = await challenger.ask(host, challenge, signal);
+      if (outcome.result === "unanswered") return "missing";
+      if (outcome.result !== "wrong") continue;
+      self.push({ type: "evidence", wire: outcome.proof });
       return "convicted";
     }
     return "right";
   }
 
   /**
-   * Files that the mirror must have: of the height that it serves, and of past ones if it claims to keep all heights.
+   * Challenges for files that the mirror must have: from the height that it serves, and from past heights if it claims
+   * to keep all.
    */
-  async #questions({ trees, from }: SignedRecord, served: number): Promise<readonly Question[]> {
+  async #createChallenges(
+    { trees, from }: SignedRecord,
+    servedHeight: number,
+  ): Promise<readonly Question[]> {
     const holding = new Holding(trees);
-    const newest = Math.min(served, this.#parts.heads.servedHeight);
-    const questions: Question[] = [];
+    const newest = Math.min(servedHeight, this.#deps.heads.servedHeight);
+    const challenges: Question[] = [];
     for (let i = 0; i < filesAtOnce; i++) {
       const isPast = from <= 1 && i % 2 === 1;
       const height = isPast ? 1 + this.#random.below(newest) : newest;
-      const drawn = this.#draw(height, holding);
-      const question = drawn && (await this.#questionOf(drawn, height));
-      if (question !== undefined) questions.push(question);
+      const file = this.#drawFile(height, holding);
+      const challenge = file && (await this.#createChallenge(file, height));
+      if (challenge !== undefined) challenges.push(challenge);
     }
-    return questions;
+    return challenges;
   }
 
-  /** The height that every mirror should serve by now: the newest one at one audit interval ago. */
-  get #settled(): number {
-    const { archive, config, heads } = this.#parts;
+  /** The height that every mirror should serve by now: the one that was newest an audit interval ago. */
+  get #expectedHeight(): number {
+    const { archive, config, heads } = this.#deps;
     const beforeMs = Date.now() - config.durability.audit_every_s * 1000;
     return heightAt(beforeMs, heads.servedHeight, (height) => archive.height(height)?.tsMs ?? 0);
   }
 
-  #draw(height: number, holding: Holding): DrawnFile | undefined {
-    const { archive, content } = this.#parts;
+  #drawFile(height: number, holding: Holding): DrawnFile | undefined {
+    const { archive, content } = this.#deps;
     if (height < 1 || !content.retainer.keeps(height)) return undefined;
-    const by = { holding, random: this.#random };
-    return drawFile(archive.directories, archive.height(height)?.trees, by);
+    const options = { holding, random: this.#random };
+    return drawFile(archive.directories, archive.height(height)?.trees, options);
   }
 
   /**
-   * Asks for the whole of a small file, or for a random part of a large one, which only a host with all of it surely
-   * has.
+   * Creates a challenge for the whole of a small file, or for a random range of a large one, which only a host with the
+   * whole file is sure to have.
    */
-  async #questionOf(
+  async #createChallenge(
     { tree, path, file }: DrawnFile,
     height: number,
   ): Promise<Question | undefined> {
-    const { blobs } = this.#parts.store;
+    const { blobs } = this.#deps.store;
     const { digest, size } = file;
     const at = { height, path: `${tree}/${path}` };
     try {
       if (size <= limits.packedBlobBytesMax) return { digest, bytes: await blobs.read(digest), at };
       const start = this.#random.below(size - limits.possessionBytesMax);
-      const pieces: Uint8Array[] = [];
-      for await (const piece of blobs.stream(digest, start, start + limits.possessionBytesMax))
-        pieces.push(piece);
-      return { digest, bytes: Buffer.concat(pieces), start, at };
+      const chunks: Uint8Array[] = [];
+      for await (const chunk of blobs.stream(digest, start, start + limits.possessionBytesMax))
+        chunks.push(chunk);
+      return { digest, bytes: Buffer.concat(chunks), start, at };
     } catch {
-      // This host lacks the content itself. It fetches the blob and asks no mirror for it.
-      this.#parts.content.wantBlob({ digest, size });
+      // This host lacks the content itself. It fetches the blob and challenges no mirror for it.
+      this.#deps.content.wantBlob({ digest, size });
       return undefined;
     }
   }
 }
 
-/** The height that a mirror claims to serve; `undefined` if it does not answer, or if another host does. */
-async function heightOf(
+/**
+ * Fetches the height that a mirror claims to serve; `undefined` if it does not respond, or if a different host does.
+ */
+async function fetchHeight(
   { url, key }: SignedRecord,
-  by: { readonly signal: AbortSignal; readonly reach: Reach },
+  options: { readonly signal: AbortSignal; readonly reach: Reach },
 ): Promise<number | undefined> {
-  const asked = askFields(`${url}/.smalti/status.json`, { timeoutMs, ...by });
-  const { nodeKey, height } = await asked.catch((): Fields => ({}));
+  const response = askFields(`${url}/.smalti/status.json`, { timeoutMs, ...options });
+  const { nodeKey, height } = await response.catch((): Fields => ({}));
   return nodeKey === key && isNatural(height) ? height : undefined;
 }

@@ -22,8 +22,8 @@ import { askFields, type Fields, type Reach } from "../../shared/http/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 
 /** Shortest time between two challenges after publications, milliseconds. */
-const everyMs = 1000;
-/** Largest blob that a challenge after a publication asks for, bytes: the proof of a wrong answer contains the blob. */
+const intervalMinMs = 1000;
+/** Largest blob that is challenged after a publication, bytes: the proof of a wrong response contains the blob. */
 const contentBytesMax = 2048;
 const timeoutMs = 5000;
 
@@ -36,19 +36,19 @@ export interface ChallengerParts {
   readonly neighbours: { readonly reach: Reach };
 }
 
-/** A host to challenge, and its name in metrics. Only answers with its own key count as right. */
-interface Challenged {
+/** A host to challenge, and its name in metrics. Only a response under its own key counts as right. */
+interface ChallengedHost {
   readonly name: string;
   readonly http: string;
   readonly nodeKey: PublicKey;
 }
 
-/** The content that a challenge asks for: a whole blob, or a part of a large one. */
+/** The content that a challenge covers: a whole blob, or a range of a large one. */
 export interface Question {
   readonly digest: Digest;
-  /** These bytes, as this host has them. */
+  /** The expected bytes, from this host's store. */
   readonly bytes: Uint8Array;
-  /** Offset of the part; `undefined` for a whole blob. */
+  /** Offset of the range; `undefined` for a whole blob. */
   readonly start?: number;
   /** Height and path of the file. A host that should have it and lacks it then searches for missing content. */
   readonly at?: { readonly height: number; readonly path: string };
@@ -61,40 +61,40 @@ export type Answered =
   | { readonly result: "wrong"; readonly proof: Uint8Array };
 
 /**
- * Challenges hosts to prove that they have what they claim, by a hash that only the content yields. A wrong answer
- * convicts. No answer proves nothing, and is counted.
+ * Challenges hosts to prove possession of content, by a hash over a nonce and the content. A wrong response convicts
+ * the host. A missing response proves nothing, and is only counted.
  */
 export class Challenger {
-  readonly #parts: ChallengerParts;
+  readonly #deps: ChallengerParts;
   readonly #random = new Prng(randomBytes(4).readUInt32BE(0));
   #lastMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: ChallengerParts) {
-    this.#parts = parts;
+  constructor(deps: ChallengerParts) {
+    this.#deps = deps;
   }
 
   /**
    * Challenges one of the hosts for a random file in the change list of a published update. Returns the proof if the
-   * answer is wrong.
+   * response is wrong.
    */
   async onPublished(
     changes: EncodedChanges,
-    hosts: readonly Challenged[],
+    hosts: readonly ChallengedHost[],
   ): Promise<Uint8Array | undefined> {
     const nowMs = performance.now();
     const host = hosts[this.#random.below(Math.max(1, hosts.length))];
-    if (host === undefined || nowMs < this.#lastMs + everyMs) return undefined;
+    if (host === undefined || nowMs < this.#lastMs + intervalMinMs) return undefined;
     this.#lastMs = nowMs;
-    const content = await this.#contentOf(changes);
-    const answered = content && (await this.ask(host, content));
-    return answered?.result === "wrong" ? answered.proof : undefined;
+    const content = await this.#pickSmallFile(changes);
+    const outcome = content && (await this.ask(host, content));
+    return outcome?.result === "wrong" ? outcome.proof : undefined;
   }
 
-  /** A random small file of the update. */
-  async #contentOf(changes: EncodedChanges): Promise<Question | undefined> {
+  /** Picks a random small file of the update. */
+  async #pickSmallFile(changes: EncodedChanges): Promise<Question | undefined> {
     const list = await runInSlices(changes.read());
     if (!list.ok) return undefined;
-    const { blobs } = this.#parts.store;
+    const { blobs } = this.#deps.store;
     const small: Digest[] = [];
     for (const { leaf } of list.value.changes)
       if (leaf?.kind === "file" && leaf.size <= contentBytesMax) small.push(leaf.digest);
@@ -104,47 +104,49 @@ export class Challenger {
   }
 
   /** Challenges a host. A challenge that `signal` cancels is not counted. */
-  async ask(host: Challenged, question: Question, signal?: AbortSignal): Promise<Answered> {
-    const { metrics, log } = this.#parts;
-    const answering = this.#answerOf(host, question, signal);
-    const answered = await answering.catch((error: unknown): Answered => {
-      log.debug({ host: host.name, reason: String(error) }, "a challenge was not answered");
+  async ask(host: ChallengedHost, challenge: Question, signal?: AbortSignal): Promise<Answered> {
+    const { metrics, log } = this.#deps;
+    const request = this.#send(host, challenge, signal);
+    const outcome = await request.catch((error: unknown): Answered => {
+      log.debug({ host: host.name, reason: String(error) }, "no response to a challenge");
       return { result: "unanswered" };
     });
     if (signal?.aborted !== true)
-      metrics.challenges.inc({ host: host.name, result: answered.result });
-    return answered;
+      metrics.challenges.inc({ host: host.name, result: outcome.result });
+    return outcome;
   }
 
-  async #answerOf(
-    { http, nodeKey }: Challenged,
-    question: Question,
+  async #send(
+    { http, nodeKey }: ChallengedHost,
+    challenge: Question,
     signal: AbortSignal | undefined,
   ): Promise<Answered> {
-    const { digest, bytes, start, at } = question;
+    const { digest, bytes, start, at } = challenge;
     const nonce = randomBytes(32).toString("hex") as Digest;
-    const asked = new URLSearchParams({ nonce });
-    if (start !== undefined) asked.set("bytes", `${start}-${start + bytes.length}`);
-    if (at !== undefined) asked.set("at", `${at.height}/${at.path}`);
-    const said = await askFields(`${http}/.smalti/v1/possession/${digest}?${asked}`, {
-      ...{ timeoutMs, reach: this.#parts.neighbours.reach },
+    const query = new URLSearchParams({ nonce });
+    if (start !== undefined) query.set("bytes", `${start}-${start + bytes.length}`);
+    if (at !== undefined) query.set("at", `${at.height}/${at.path}`);
+    const response = await askFields(`${http}/.smalti/v1/possession/${digest}?${query}`, {
+      timeoutMs,
+      reach: this.#deps.neighbours.reach,
       ...(signal === undefined ? {} : { signal }),
     });
-    // An answer under another key would convict that key, and let this host go free.
-    if (said["key"] !== nodeKey) return { result: "unanswered" };
-    // A wrong answer about a part proves nothing to others. It counts as no answer.
-    const judged = start === undefined ? this.#judge({ digest, bytes, nonce }, said) : undefined;
-    if (judged instanceof Uint8Array) return { result: "wrong", proof: judged };
-    const isRight = said["answer"] === possessionAnswer(nonce, bytes);
-    return { result: isRight && judged !== false ? "right" : "unanswered" };
+    // A response under another key would convict that key instead of the challenged host.
+    if (response["key"] !== nodeKey) return { result: "unanswered" };
+    // A wrong response for a range proves nothing to third parties. It counts as no response.
+    const verdict =
+      start === undefined ? this.#judge({ digest, bytes, nonce }, response) : undefined;
+    if (verdict instanceof Uint8Array) return { result: "wrong", proof: verdict };
+    const isRight = response["answer"] === possessionAnswer(nonce, bytes);
+    return { result: isRight && verdict !== false ? "right" : "unanswered" };
   }
 
-  /** Returns the proof of a wrong answer, false for one without a valid signature, true for a right one. */
+  /** Returns the proof if the response is wrong, false if it has no valid signature, and true if it is right. */
   #judge(
     { digest, bytes, nonce }: Question & { readonly nonce: Digest },
     { key, answer, signature: text }: Fields,
   ): Uint8Array | boolean {
-    const { network, verifier } = this.#parts;
+    const { network, verifier } = this.#deps;
     const signature = typeof text === "string" ? fromBase64(text) : undefined;
     if (!isPublicKey(key) || !isDigest(answer) || signature?.length !== 64) return false;
     const claim = { group: network.group, key, content: digest, nonce, answer, signature };

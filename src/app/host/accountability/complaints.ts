@@ -25,7 +25,7 @@ export interface Complaint {
   readonly id: string;
 }
 
-interface Context {
+interface ComplaintContext {
   readonly network: Network;
   readonly verifier: Verifier;
 }
@@ -34,7 +34,7 @@ interface Context {
 export function complaintIn(
   kind: number,
   wire: Uint8Array,
-  { network, verifier }: Context,
+  { network, verifier }: ComplaintContext,
 ): Complaint | undefined {
   const message = keyMessageIn(kind, wire, network);
   if (message?.says.kind !== "complains") return undefined;
@@ -51,13 +51,13 @@ function keyMessageIn(
   network: Network,
 ): SignedJointWord | undefined {
   if (kind === messageKinds.joint) {
-    const read = readJointWord(wire);
-    return read.ok ? read.value : undefined;
+    const decoded = readJointWord(wire);
+    return decoded.ok ? decoded.value : undefined;
   }
   if (kind !== messageKinds.evidence) return undefined;
-  const read = decodeEvidence(wire, misbehavioursOf(network));
-  return read.ok && read.value.evidence.kind === "false-part"
-    ? read.value.evidence.word
+  const decoded = decodeEvidence(wire, misbehavioursOf(network));
+  return decoded.ok && decoded.value.evidence.kind === "false-part"
+    ? decoded.value.evidence.word
     : undefined;
 }
 
@@ -67,8 +67,8 @@ const isSealing = (wire: Uint8Array): boolean => {
 };
 
 /**
- * The secrets that a complaint can expose, each by the id of the message that begins it: threshold keys and closed
- * embargoes. Proposals and pending updates count too, because they carry their encrypted shares already.
+ * The secrets that a complaint can expose, each identified by the message that creates it: threshold keys and embargoes
+ * that are still encrypted. Proposals and pending updates count too, because they already carry their encrypted shares.
  */
 export function secretsIn(state: MirrorState): ReadonlySet<Digest> {
   const { jointKeys, embargoes, pending, membership } = state;
@@ -82,14 +82,14 @@ export function secretsIn(state: MirrorState): ReadonlySet<Digest> {
   return secrets;
 }
 
-/** The id that a secret has if this ordered message begins it. */
+/** The id of the secret that this ordered message would create. */
 export function secretIn(kind: number, wire: Uint8Array, group: Digest): Digest | undefined {
   if (kind === messageKinds.change) {
-    const read = readChange(wire, group);
-    return read.ok ? read.value.id : undefined;
+    const decoded = readChange(wire, group);
+    return decoded.ok ? decoded.value.id : undefined;
   }
   if (kind !== messageKinds.update || !isSealing(wire)) return undefined;
-  // A copy with a wrong signature shows the encrypted shares all the same.
-  const read = readUpdate(wire, undefined, { verify: () => true });
-  return read.ok ? read.value.id : undefined;
+  // A copy with a wrong signature still contains the encrypted shares.
+  const decoded = readUpdate(wire, undefined, { verify: () => true });
+  return decoded.ok ? decoded.value.id : undefined;
 }

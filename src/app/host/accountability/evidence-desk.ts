@@ -32,10 +32,10 @@ import type { Archive } from "../store/index.ts";
 /** Time for which signed opinions are reused, milliseconds. */
 const signEveryMs = 1000;
 
-/** Judged proofs to remember. When there are more, all are forgotten. */
-const rowsKept = 4096;
+/** Verified proofs to cache. When the cache is full, it is cleared. */
+const cachedRowsMax = 4096;
 
-interface EvidenceParts {
+interface EvidenceDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly nodeKey: LoadedKey;
@@ -47,33 +47,33 @@ interface EvidenceParts {
   readonly reader: { opinions(): readonly Omit<OpinionRow, "by">[] } | undefined;
 }
 
-/** Shows this host's opinions and the proofs that it has, and takes proofs from others. */
+/** Reports this host's opinions and its proofs of misbehaviour, and accepts proofs from others. */
 export class EvidenceDesk {
-  readonly #parts: EvidenceParts;
+  readonly #deps: EvidenceDeps;
   #signed: { readonly atMs: number; readonly wires: Promise<readonly string[]> } | undefined;
 
-  constructor(parts: EvidenceParts) {
-    this.#parts = parts;
+  constructor(deps: EvidenceDeps) {
+    this.#deps = deps;
   }
 
   /** The host's own key. */
   get key(): PublicKey {
-    return this.#parts.nodeKey.publicKey;
+    return this.#deps.nodeKey.publicKey;
   }
 
-  #nameOf(key: PublicKey): { readonly host: string; readonly role: "writer" | "reader" } {
-    const writer = this.#parts.network.writers.find(({ nodeKey }) => nodeKey === key);
+  #describeHost(key: PublicKey): { readonly host: string; readonly role: "writer" | "reader" } {
+    const writer = this.#deps.network.writers.find(({ nodeKey }) => nodeKey === key);
     return writer === undefined
       ? { host: key.slice(0, 16), role: "reader" }
       : { host: writer.name, role: "writer" };
   }
 
-  #writer(author: Author): string {
-    return this.#parts.network.writers[author]?.name ?? String(author);
+  #writerName(author: Author): string {
+    return this.#deps.network.writers[author]?.name ?? String(author);
   }
 
   async report(): Promise<OpinionsReport> {
-    const { config, network, role } = this.#parts;
+    const { config, network, role } = this.#deps;
     const { opinions, commit } = role.state;
     const writers = network.writers.map(({ name }) => name);
     const row = (by: Author): Record<string, Opinion> =>
@@ -92,9 +92,9 @@ export class EvidenceDesk {
       matrix,
       reasons: [...opinions.values()]
         .filter(({ opinion }) => opinion !== "ok")
-        .map((statement) => this.#row(statement)),
-      own: this.#own(),
-      signed: await this.#signedNow(),
+        .map((statement) => this.#opinionRow(statement)),
+      own: this.#ownOpinions(),
+      signed: await this.#signedOpinions(),
       convicted: this.#convictions(),
       leaving: this.#leaving(),
     };
@@ -102,11 +102,14 @@ export class EvidenceDesk {
 
   /** Names of the writers that the next epoch would not have, if it began now. */
   #leaving(): readonly string[] {
-    const { network, role } = this.#parts;
+    const { network, role } = this.#deps;
     const { configuration, algorithms } = network;
     const { membership, convicted, tsMs, protocol } = role.state;
     const next = nextEpoch(membership, {
-      ...{ configuration, algorithms, tsMs, protocol },
+      configuration,
+      algorithms,
+      tsMs,
+      protocol,
       convicted: keysOf(convicted, configuration),
     });
     if (!next.ok) return [];
@@ -114,10 +117,10 @@ export class EvidenceDesk {
     return network.writers.flatMap(({ name, nodeKey }) => (staying.has(nodeKey) ? [] : [name]));
   }
 
-  #row({ by, about, opinion, reason }: Statement): OpinionRow {
+  #opinionRow({ by, about, opinion, reason }: Statement): OpinionRow {
     return {
-      by: this.#writer(by),
-      about: this.#writer(about),
+      by: this.#writerName(by),
+      about: this.#writerName(about),
       opinion,
       explained: reasonText(opinion, reason),
       code: reason.code,
@@ -126,13 +129,13 @@ export class EvidenceDesk {
     };
   }
 
-  #own(): readonly OpinionRow[] {
-    const { writer, reader, config } = this.#parts;
+  #ownOpinions(): readonly OpinionRow[] {
+    const { writer, reader, config } = this.#deps;
     const { moniker } = config;
     if (reader !== undefined) return reader.opinions().map((row) => ({ by: moniker, ...row }));
     return (writer?.vitals.opinions ?? []).map(({ about, opinion, reason }) => ({
       by: moniker,
-      about: this.#writer(about),
+      about: this.#writerName(about),
       opinion,
       explained: reasonText(opinion, reason),
       code: reason.code,
@@ -141,28 +144,32 @@ export class EvidenceDesk {
     }));
   }
 
-  /** Signs the current opinions, at most once in {@link signEveryMs}, however many clients ask. */
-  #signedNow(): Promise<readonly string[]> {
-    const now = performance.now();
-    if (this.#signed === undefined || now >= this.#signed.atMs + signEveryMs) {
-      const statements = this.#parts.writer?.statements() ?? Promise.resolve([]);
+  /** Signs the current opinions, at most once in {@link signEveryMs}, however many clients request them. */
+  #signedOpinions(): Promise<readonly string[]> {
+    const nowMs = performance.now();
+    if (this.#signed === undefined || nowMs >= this.#signed.atMs + signEveryMs) {
+      const statements = this.#deps.writer?.statements() ?? Promise.resolve([]);
       const wires = statements.then((all) => all.map(({ wire }) => toBase64(wire)));
-      this.#signed = { atMs: now, wires };
+      this.#signed = { atMs: nowMs, wires };
     }
     return this.#signed.wires;
   }
 
   #convictions(): readonly ConvictionRow[] {
     const rows: ConvictionRow[] = [];
-    for (const [key, record] of this.#parts.archive.convictions())
-      rows.push({ key, ...this.#nameOf(key), ...rowOf(record, this.#parts.network) });
+    for (const [key, record] of this.#deps.archive.convictions())
+      rows.push({
+        key,
+        ...this.#describeHost(key),
+        ...convictionFields(record, this.#deps.network),
+      });
     return rows;
   }
 
   /** Lists the first few convictions. `opinions.json` has all. */
   convicted(): readonly { readonly key: PublicKey; readonly evidence: Digest }[] {
     const rows: { key: PublicKey; evidence: Digest }[] = [];
-    for (const [key, { pardon, evidence }] of this.#parts.archive.convictions())
+    for (const [key, { pardon, evidence }] of this.#deps.archive.convictions())
       if (pardon === "" && rows.length < limits.committeeWritersMax) rows.push({ key, evidence });
     return rows;
   }
@@ -170,55 +177,55 @@ export class EvidenceDesk {
   /** Ordered proof → its row. Bound: `rowsKept` (4096) proofs; cleared when full. */
   readonly #rows = new Map<Digest, EvidenceRow>();
 
-  #court(): Parameters<typeof judge>[1] {
-    return { network: this.#parts.network, verifier: this.#parts.verifier };
+  #verificationContext(): Parameters<typeof judge>[1] {
+    return { network: this.#deps.network, verifier: this.#deps.verifier };
   }
 
   evidence(): readonly EvidenceRow[] {
     const rows: EvidenceRow[] = [];
-    for (const [id, wire] of this.#parts.archive.evidence()) {
-      const row = this.#judged(id, wire);
+    for (const [id, wire] of this.#deps.archive.evidence()) {
+      const row = this.#verifiedRow(id, wire);
       if (row !== undefined) rows.push(row);
     }
     const ordered = new Set(rows.map(({ id }) => id));
-    for (const verdict of this.#parts.writer?.found ?? [])
-      if (!ordered.has(verdict.id)) rows.push(this.#rowOf(verdict, "found"));
+    for (const verdict of this.#deps.writer?.found ?? [])
+      if (!ordered.has(verdict.id)) rows.push(this.#evidenceRow(verdict, "found"));
     return rows;
   }
 
-  #rowOf(verdict: Verdict, state: EvidenceRow["state"]): EvidenceRow {
+  #evidenceRow(verdict: Verdict, state: EvidenceRow["state"]): EvidenceRow {
     const { id, kind, culprit, detail, wire } = verdict;
-    const { host } = this.#nameOf(culprit);
+    const { host } = this.#describeHost(culprit);
     return { id, kind, host, key: culprit, detail, bytes: wire.length, state };
   }
 
-  /** Judges an ordered proof, and remembers the result, which never changes. */
-  #judged(id: Digest, wire: Uint8Array): EvidenceRow | undefined {
-    const known = this.#rows.get(id);
-    if (known !== undefined) return known;
-    const verdict = judge(wire, this.#court());
+  /** Verifies an ordered proof, and caches the result, which never changes. */
+  #verifiedRow(id: Digest, wire: Uint8Array): EvidenceRow | undefined {
+    const cached = this.#rows.get(id);
+    if (cached !== undefined) return cached;
+    const verdict = judge(wire, this.#verificationContext());
     if (!verdict.ok) return undefined;
-    const row = this.#rowOf(verdict.value, "ordered");
-    if (this.#rows.size >= rowsKept) this.#rows.clear();
+    const row = this.#evidenceRow(verdict.value, "ordered");
+    if (this.#rows.size >= cachedRowsMax) this.#rows.clear();
     this.#rows.set(id, row);
     return row;
   }
 
   proof(id: Digest): Uint8Array | undefined {
-    const found = this.#parts.writer?.found.find((verdict) => verdict.id === id);
-    return this.#parts.archive.proofOfMisdeed(id) ?? found?.wire;
+    const unordered = this.#deps.writer?.found.find((verdict) => verdict.id === id);
+    return this.#deps.archive.proofOfMisdeed(id) ?? unordered?.wire;
   }
 
-  /** Takes a proof from a client. Resolves once the writer has stored it. */
+  /** Accepts a proof from a client. Resolves once the writer has stored it. */
   async submit(
     wire: Uint8Array,
   ): Promise<Result<{ readonly id: Digest; readonly detail: string }>> {
-    const { writer } = this.#parts;
+    const { writer } = this.#deps;
     if (writer === undefined)
       return fail("NOT_A_WRITER", "this host is a reader; send the evidence to a writer");
     if (!(wire instanceof Uint8Array) || wire.length === 0)
       return fail("BAD_REQUEST", "expected the evidence as an application/octet-stream body");
-    const verdict = judge(wire, this.#court());
+    const verdict = judge(wire, this.#verificationContext());
     if (!verdict.ok) return verdict;
     const stored = await writer.pushDurably({ type: "evidence", wire: Uint8Array.from(wire) });
     if (!stored.ok) return stored;
@@ -226,10 +233,10 @@ export class EvidenceDesk {
   }
 
   pardon(wire: Uint8Array): Result<{ readonly id: Digest }> {
-    const { network, verifier, archive, role } = this.#parts;
-    const read = readPardon(wire, network.group, verifier);
-    if (!read.ok) return read;
-    const { administrator, culprit, evidence } = read.value.record;
+    const { network, verifier, archive, role } = this.#deps;
+    const parsed = readPardon(wire, network.group, verifier);
+    if (!parsed.ok) return parsed;
+    const { administrator, culprit, evidence } = parsed.value.record;
     if (!role.state.policy.administrators.includes(administrator))
       return fail("NOT_PERMITTED", "the key is not an administrator's");
     const record = archive.conviction(culprit);
@@ -244,21 +251,21 @@ export class EvidenceDesk {
         "this network needs the signatures of several administrators",
       );
     const ordered = role.order(messageKinds.pardon, wire);
-    return ordered.ok ? ok({ id: read.value.id }) : ordered;
+    return ordered.ok ? ok({ id: parsed.value.id }) : ordered;
   }
 
   /** Sets the operator's opinion on another writer; `undefined` withdraws it. Faults: NOT_A_WRITER, UNKNOWN_WRITER. */
   say(name: string, opinion: Opinion | undefined): Result<void> {
-    const about = this.#parts.network.writers.find((writer) => writer.name === name);
-    if (this.#parts.writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");
-    if (about === undefined || about.name === this.#parts.config.moniker)
+    const about = this.#deps.network.writers.find((writer) => writer.name === name);
+    if (this.#deps.writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");
+    if (about === undefined || about.name === this.#deps.config.moniker)
       return fail("UNKNOWN_WRITER", `${name} is not another writer of this network`);
-    this.#parts.writer.push({ type: "operator-says", about: about.index, opinion });
+    this.#deps.writer.push({ type: "operator-says", about: about.index, opinion });
     return ok(undefined);
   }
 }
 
-function rowOf(
+function convictionFields(
   record: ConvictionRecord,
   network: Network,
 ): Pick<ConvictionRow, "kind" | "count" | "evidence" | "tsMs" | "pardon"> {

@@ -17,7 +17,7 @@ import type { PossessionDesk } from "./possession-desk.ts";
 /** Possession proofs whose content is read and hashed at the same time. */
 const proofsAtOnce = 8;
 
-interface Duties {
+interface AccountabilityServices {
   readonly evidence: EvidenceDesk;
   readonly possession: PossessionDesk;
   readonly audits: AuditReports;
@@ -26,18 +26,21 @@ interface Duties {
 }
 
 /** Serves opinions and proofs of misbehaviour. Clients need not trust them: proofs verify by themselves. */
-export function accountabilityRoutes(server: FastifyInstance, now: () => Duties): void {
-  mirrorRoutes(server, now);
+export function accountabilityRoutes(
+  server: FastifyInstance,
+  current: () => AccountabilityServices,
+): void {
+  mirrorRoutes(server, current);
   server.get("/.smalti/opinions.json", async (_, reply) =>
-    reply.header("cache-control", "no-store").send(await now().evidence.report()),
+    reply.header("cache-control", "no-store").send(await current().evidence.report()),
   );
   server.get("/.smalti/evidence", (_, reply) =>
-    reply.header("cache-control", "no-store").send({ evidence: now().evidence.evidence() }),
+    reply.header("cache-control", "no-store").send({ evidence: current().evidence.evidence() }),
   );
   server.get("/.smalti/evidence/:id", (request, reply) => {
     const { id } = request.params as { id: string };
-    const wire = isDigest(id) ? now().evidence.proof(id) : undefined;
-    if (wire === undefined) return refuseCode(reply, "NOT_FOUND", "no such evidence here");
+    const wire = isDigest(id) ? current().evidence.proof(id) : undefined;
+    if (wire === undefined) return refuseCode(reply, "NOT_FOUND", "this host has no such evidence");
     return reply
       .header("cache-control", "public, max-age=31536000, immutable")
       .type("application/cbor")
@@ -46,25 +49,27 @@ export function accountabilityRoutes(server: FastifyInstance, now: () => Duties)
   server.post(
     "/.smalti/v1/evidence",
     { bodyLimit: limits.evidenceBytesMax },
-    async (request, reply) => answer(reply, await now().evidence.submit(bodyOf(request))),
+    async (request, reply) => answer(reply, await current().evidence.submit(bodyOf(request))),
   );
   server.post("/.smalti/v1/pardons", async (request, reply) =>
-    answer(reply, now().evidence.pardon(bodyOf(request))),
+    answer(reply, current().evidence.pardon(bodyOf(request))),
   );
-  const proofs = new FairLimiter(proofsAtOnce);
+  const limiter = new FairLimiter(proofsAtOnce);
   server.get("/.smalti/v1/possession/:digest", async (request, reply) => {
     const { digest } = request.params as { digest: string };
-    const question = questionIn(request.query as Record<string, unknown>);
-    if (!isDigest(digest) || question === undefined)
+    const challenge = parseChallenge(request.query as Record<string, unknown>);
+    if (!isDigest(digest) || challenge === undefined)
       return refuseCode(reply, "BAD_REQUEST", "digest and nonce must be 64 hex digits each");
-    const proof = await runFairly(request, proofs, () => now().possession.answer(digest, question));
+    const proof = await runFairly(request, limiter, () =>
+      current().possession.answer(digest, challenge),
+    );
     return answer(reply, proof);
   });
   server.get("/.smalti/v1/audits/:writer", async (request, reply) => {
     const { writer } = request.params as { writer: string };
-    const report = isPublicKey(writer) ? await now().audits.of(writer) : undefined;
+    const report = isPublicKey(writer) ? await current().audits.of(writer) : undefined;
     if (report === undefined)
-      return refuseCode(reply, "NOT_FOUND", "no audit report of this writer is here");
+      return refuseCode(reply, "NOT_FOUND", "this host has no audit report of that writer");
     return reply
       .header("cache-control", "no-store")
       .type("application/cbor")
@@ -73,30 +78,34 @@ export function accountabilityRoutes(server: FastifyInstance, now: () => Duties)
 }
 
 /** Lists the hosts that serve this network. */
-function mirrorRoutes(server: FastifyInstance, now: () => Duties): void {
+function mirrorRoutes(server: FastifyInstance, current: () => AccountabilityServices): void {
   server.get("/.smalti/mirrors.json", async (_, reply) => {
-    await now().mirrors.ask();
-    const known = now()
+    await current().mirrors.ask();
+    const known = current()
       .neighbours.report()
       .neighbours.filter(({ isMet }) => isMet);
     return reply
       .header("cache-control", "max-age=30")
-      .send({ mirrors: now().mirrors.rows(), known });
+      .send({ mirrors: current().mirrors.rows(), known });
   });
-  // One URL a line, as apt and others read lists of mirrors. Mirrors with a known problem are left out.
+  // One URL per line, the format of apt's mirror lists. Mirrors with a known problem are left out.
   server.get("/.smalti/mirrors.txt", (_, reply) => {
-    const good = now()
+    const healthy = current()
       .mirrors.rows()
       .filter(({ problem }) => problem === undefined);
     return reply
       .header("cache-control", "max-age=30")
       .type("text/plain; charset=utf-8")
-      .send(good.map(({ url }) => `${url}/\n`).join(""));
+      .send(healthy.map(({ url }) => `${url}/\n`).join(""));
   });
 }
 
-/** Parses `?nonce=HEX`, with `bytes=START-END` and `at=HEIGHT/TREE/PATH` if they are there. */
-function questionIn({ nonce, bytes, at }: Record<string, unknown>): PossessionQuestion | undefined {
+/** Parses `?nonce=HEX`, and the optional `bytes=START-END` and `at=HEIGHT/TREE/PATH`. */
+function parseChallenge({
+  nonce,
+  bytes,
+  at,
+}: Record<string, unknown>): PossessionQuestion | undefined {
   if (!isDigest(nonce)) return undefined;
   const [, start, end] = /^(\d{1,15})-(\d{1,15})$/.exec(String(bytes)) ?? [];
   const [, height, path] = /^(\d{1,15})\/(.+)$/s.exec(String(at)) ?? [];

@@ -24,7 +24,7 @@ export interface ExposureRecord {
   lastComplaint: number;
   /** Ids of the latest complaints, oldest first. */
   readonly complaints: Set<string>;
-  /** The earliest position at which the shares of each present secret can have been public. */
+  /** The earliest position at which the encrypted shares of each existing secret can have been public. */
   readonly secrets: Map<Digest, number>;
 }
 
@@ -35,8 +35,8 @@ const secretsMax = 2 * limits.pendingUpdatesMax + 65_536;
 
 export function encodeExposureRecord(record: ExposureRecord): Uint8Array {
   const { epoch, scanned, upgradedEpoch, lastMissing, lastComplaint, complaints, secrets } = record;
-  const begun = [...secrets].map(([id, position]) => [fromHex(id), position]);
-  const findings = [lastMissing, lastComplaint, [...complaints], begun];
+  const secretPositions = [...secrets].map(([id, position]) => [fromHex(id), position]);
+  const findings = [lastMissing, lastComplaint, [...complaints], secretPositions];
   return encode([epoch, scanned, upgradedEpoch ?? null, ...findings]);
 }
 

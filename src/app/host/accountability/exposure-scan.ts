@@ -33,7 +33,7 @@ type Exposure = "exposed" | "none" | "history-dropped" | "scanning";
 const recordKey = "meta/exposure";
 /** Pause between two passes, after an error, and in an idle network, milliseconds. */
 const pauseMs = { pass: 250, error: 60_000, idle: 600_000 };
-/** The scan works for `sliceMs` milliseconds, and then rests `restFactor` times as long. */
+/** The scan works for `sliceMs` milliseconds, and then sleeps `restFactor` times as long. */
 const [sliceMs, restFactor] = [10, 3];
 /** Batches between two writes of the record, unless they changed a finding. A larger backlog counts as `scanning`. */
 const backlogMax = 1000;
@@ -66,9 +66,9 @@ interface ScanDeps {
 const startOf = (network: Network): number => network.parent?.at.commit.index ?? 0;
 
 /**
- * Finds the threshold keys and embargoes that a {@link Complaint} may have exposed: those that began before one. Every
- * writer receives shares of every secret that exists in its epoch, so it does not matter who complained, or about what.
- * Reads each batch once, and none while the network has no secret.
+ * Finds the threshold keys and embargoes that a {@link Complaint} may have exposed: those that were created before one.
+ * Every writer receives shares of every secret that exists in its epoch, so it does not matter who complained, or about
+ * what. Reads each batch once, and none while the network has no secret.
  */
 export class ExposureScan implements Service {
   readonly #deps: ScanDeps;
@@ -82,7 +82,7 @@ export class ExposureScan implements Service {
     this.#deps = deps;
     const record = decodeExposureRecord(store.state.get(recordKey));
     this.#savedAt = record.scanned;
-    // A refounded network uses the indexes of the void batches again.
+    // A refounded network reuses the indexes of the discarded batches.
     for (const { epoch, commit } of refoundingsOf(network)) {
       if (epoch <= record.epoch) continue;
       record.scanned = Math.min(record.scanned, commit.index);
@@ -103,10 +103,10 @@ export class ExposureScan implements Service {
   exposureOf(id: Digest): Exposure {
     const { secrets, lastComplaint, lastMissing, scanned } = this.#record;
     if (!this.#mayHaveComplaints) return "none";
-    const begun = secrets.get(id);
-    if (begun !== undefined && begun <= lastComplaint) return "exposed";
-    if (begun === undefined || this.#lastToScan > scanned + backlogMax) return "scanning";
-    return begun <= lastMissing ? "history-dropped" : "none";
+    const createdAt = secrets.get(id);
+    if (createdAt !== undefined && createdAt <= lastComplaint) return "exposed";
+    if (createdAt === undefined || this.#lastToScan > scanned + backlogMax) return "scanning";
+    return createdAt <= lastMissing ? "history-dropped" : "none";
   }
 
   get #mayHaveComplaints(): boolean {
@@ -142,7 +142,7 @@ export class ExposureScan implements Service {
     }
   }
 
-  /** Scans up to the present state. Returns false if it has to wait for batches. */
+  /** Scans up to the current state. Returns false if it has to wait for batches. */
   async scan(signal: AbortSignal): Promise<boolean> {
     const record = this.#record;
     const last = this.#lastToScan;
@@ -158,12 +158,12 @@ export class ExposureScan implements Service {
       if (!(await this.#scanNext(secrets, signal))) return false;
       this.#save();
     }
-    for (const id of secrets) this.#begin(id, () => this.#earliestPosition(id));
+    for (const id of secrets) this.#recordSecret(id, () => this.#earliestPosition(id));
     this.#save();
     return true;
   }
 
-  /** Scans the next batch, or passes a gap. Returns false if that batch is still to come. */
+  /** Scans the next batch, or skips a gap. Returns false if that batch has not arrived yet. */
   async #scanNext(secrets: ReadonlySet<Digest>, signal: AbortSignal): Promise<boolean> {
     const { network, store, log } = this.#deps;
     const index = this.#record.scanned + 1;
@@ -171,7 +171,7 @@ export class ExposureScan implements Service {
     if (stored > index) {
       // Only earlier epochs are ever dropped.
       if (index > startOf(network) || store.past.isComing) return false;
-      await this.#passGap(Math.min(stored - 1, startOf(network), this.#lastToScan), signal);
+      await this.#skipGap(Math.min(stored - 1, startOf(network), this.#lastToScan), signal);
       return true;
     }
     const batch = await store.batches.batch(index).catch((error: unknown) => {
@@ -180,7 +180,7 @@ export class ExposureScan implements Service {
     });
     signal.throwIfAborted();
     if (batch) await this.#scanBatch(batch, secrets, signal);
-    else await this.#passGap(index, signal);
+    else await this.#skipGap(index, signal);
     this.#record.scanned = index;
     return true;
   }
@@ -196,42 +196,43 @@ export class ExposureScan implements Service {
         const id = secretIn(segment.kind, wire, this.#deps.network.group);
         if (id !== undefined && secrets.has(id))
           // It may have been ordered before, in a batch that is missing.
-          this.#begin(id, () => Math.min(index, this.#earliestInGap(id)));
+          this.#recordSecret(id, () => Math.min(index, this.#earliestInGap(id)));
         const complaint = complaintIn(segment.kind, wire, this.#deps);
-        if (complaint !== undefined) this.#count(complaint, index);
-        await this.#rest(signal);
+        if (complaint !== undefined) this.#recordComplaint(complaint, index);
+        await this.#throttle(signal);
       }
-    await this.#rest(signal);
+    await this.#throttle(signal);
   }
 
   /** Skips the batches up to `last`. Of their complaints, only those that convicted a writer are still stored. */
-  async #passGap(last: number, signal: AbortSignal): Promise<void> {
+  async #skipGap(last: number, signal: AbortSignal): Promise<void> {
     const { network, archive } = this.#deps;
     const first = this.#record.scanned + 1;
     for (const [, wire] of archive.evidence()) {
       const complaint = complaintIn(messageKinds.evidence, wire, this.#deps);
       const epoch = complaint && epochOf(network, complaint.epoch);
       if (complaint === undefined || epoch === undefined) continue;
-      if (startOf(epoch) < last && this.#endOf(epoch.epoch) >= first) this.#count(complaint, last);
+      if (startOf(epoch) < last && this.#endOf(epoch.epoch) >= first)
+        this.#recordComplaint(complaint, last);
     }
     Object.assign(this.#record, { scanned: last, lastMissing: last });
     this.#savedAt = undefined;
-    await this.#rest(signal);
+    await this.#throttle(signal);
   }
 
-  #begin(id: Digest, position: () => number): void {
+  #recordSecret(id: Digest, position: () => number): void {
     if (this.#record.secrets.has(id)) return;
     this.#record.secrets.set(id, position());
     this.#savedAt = undefined;
   }
 
-  #count({ id, epoch }: Complaint, index: number): void {
+  #recordComplaint({ id, epoch }: Complaint, index: number): void {
     const record = this.#record;
     if (record.complaints.has(id)) return;
     record.complaints.add(id);
     for (const oldest of record.complaints)
       if (record.complaints.size > complaintsMax) record.complaints.delete(oldest);
-    // It answers a dealing of its own epoch, however late it was ordered.
+    // A complaint refers to a dealing of its own epoch, however late it was ordered.
     record.lastComplaint = Math.max(record.lastComplaint, Math.min(index, this.#endOf(epoch)));
     this.#savedAt = undefined;
   }
@@ -262,8 +263,11 @@ export class ExposureScan implements Service {
     this.#savedAt = record.scanned;
   }
 
-  /** Leaves most of the processor to the host. Rejects once the epoch is over here: the store is then another's. */
-  async #rest(signal: AbortSignal): Promise<void> {
+  /**
+   * Leaves most of the CPU to the host. Rejects once this host has left the epoch, because the next epoch then owns the
+   * store.
+   */
+  async #throttle(signal: AbortSignal): Promise<void> {
     const workedMs = performance.now() - this.#sliceStartMs;
     if (workedMs >= sliceMs) {
       await sleep(Math.min(workedMs * restFactor, pauseMs.pass), undefined, { signal });

@@ -13,12 +13,12 @@ import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 
 /** Interval at which the status of mirrors is fetched, milliseconds. */
-const lookEveryMs = 30_000;
+const pollEveryMs = 30_000;
 
-/** Time that a request waits for the writers' answers, milliseconds. */
+/** Time for which a request waits for the writers' responses, milliseconds. */
 const timeoutMs = 1500;
 
-interface Known {
+interface MirrorStatus {
   readonly name: string | undefined;
   readonly key: PublicKey | undefined;
   readonly height: number | undefined;
@@ -27,7 +27,7 @@ interface Known {
   readonly problem: string | undefined;
 }
 
-interface ListParts {
+interface MirrorListDeps {
   readonly network: Network;
   readonly nodeKey: LoadedKey;
   readonly config: Pick<Config, "http">;
@@ -39,80 +39,87 @@ interface ListParts {
 }
 
 /**
- * Lists the hosts that serve this network: the writers, and the mirrors in the settings. Each row names the host's
- * problem, if it has one.
+ * Lists the hosts that serve this network: the writers, and the configured mirrors. Each row names the host's problem,
+ * if it has one.
  */
 export class MirrorList implements Service {
-  readonly #parts: ListParts;
-  /** Bound: one row per mirror in the settings (at most 1000). */
-  readonly #known = new Map<string, Known>();
-  readonly #end = new AbortController();
-  /** The last questions to the writers, and when there may be others. */
-  #asked: { readonly done: Promise<unknown>; readonly untilMs: number } | undefined;
+  readonly #deps: MirrorListDeps;
+  /** Bound: one row per configured mirror (at most 1000). */
+  readonly #statuses = new Map<string, MirrorStatus>();
+  readonly #stop = new AbortController();
+  /** The last poll of the writers, and when the next one is allowed. */
+  #writerPoll: { readonly done: Promise<unknown>; readonly untilMs: number } | undefined;
 
-  constructor(parts: ListParts) {
-    this.#parts = parts;
+  constructor(deps: MirrorListDeps) {
+    this.#deps = deps;
   }
 
   start(signal: AbortSignal): void {
-    const look = (): Promise<unknown> =>
-      Promise.all(this.#urls.map((url) => this.#look(url, signal)));
-    void look().then(() => every(lookEveryMs, signal, look));
+    const poll = (): Promise<unknown> =>
+      Promise.all(this.#urls.map((url) => this.#fetchStatus(url, signal)));
+    void poll().then(() => every(pollEveryMs, signal, poll));
   }
 
   stop(): void {
-    this.#end.abort();
+    this.#stop.abort();
   }
 
-  /** Writers are asked only if somebody wants to know: every host would otherwise ask all of them for ever. */
+  /** Polls the writers, but only on demand: otherwise every host would poll all of them forever. */
   async ask(): Promise<void> {
     const nowMs = performance.now();
-    if (this.#asked === undefined || this.#asked.untilMs < nowMs) {
-      const { network, nodeKey } = this.#parts;
+    if (this.#writerPoll === undefined || this.#writerPoll.untilMs < nowMs) {
+      const { network, nodeKey } = this.#deps;
       const others = network.writers.filter((writer) => writer.nodeKey !== nodeKey.publicKey);
-      const done = Promise.all(others.map(({ http }) => this.#look(http, this.#end.signal)));
-      this.#asked = { done, untilMs: nowMs + lookEveryMs };
+      const done = Promise.all(
+        others.map(({ http }) => this.#fetchStatus(http, this.#stop.signal)),
+      );
+      this.#writerPoll = { done, untilMs: nowMs + pollEveryMs };
     }
-    await Promise.race([this.#asked.done, sleep(timeoutMs, undefined, { ref: false })]);
+    await Promise.race([this.#writerPoll.done, sleep(timeoutMs, undefined, { ref: false })]);
   }
 
   get #urls(): readonly string[] {
-    return this.#parts.config.http.mirrors.map((url) => url.replace(/\/+$/, ""));
+    return this.#deps.config.http.mirrors.map((url) => url.replace(/\/+$/, ""));
   }
 
-  async #look(url: string, signal: AbortSignal): Promise<void> {
-    const { group } = this.#parts.network;
+  async #fetchStatus(url: string, signal: AbortSignal): Promise<void> {
+    const { group } = this.#deps.network;
     try {
       const status = await askFields(`${url}/.smalti/status.json`, { timeoutMs: 5000, signal });
       const key = isPublicKey(status["nodeKey"]) ? status["nodeKey"] : undefined;
       const height = isNatural(status["height"]) ? status["height"] : undefined;
-      const isOurs = status["group"] === group && key !== undefined && height !== undefined;
-      const problem = isOurs ? undefined : "it does not serve this network";
+      const isSameNetwork = status["group"] === group && key !== undefined && height !== undefined;
+      const problem = isSameNetwork ? undefined : "it does not serve this network";
       const { moniker } = status;
       const name = typeof moniker === "string" ? moniker.slice(0, 64) : undefined;
-      const behind = height && Math.max(0, this.#parts.heads.servedHeight - height);
+      const behind = height && Math.max(0, this.#deps.heads.servedHeight - height);
       const note = askBytes(`${url}/.smalti/checkpoint`, limits.noteBytesMax, { signal });
       const checkpoint = await note.then(String).catch(() => undefined);
-      this.#known.set(url, { name, key, height, behind, checkpoint, problem });
+      this.#statuses.set(url, { name, key, height, behind, checkpoint, problem });
     } catch (error) {
-      const before = this.#known.get(url);
+      const previous = this.#statuses.get(url);
       const problem = `no answer: ${error instanceof Error ? error.message : String(error)}`;
-      this.#known.set(url, { name: before?.name, key: before?.key, height: undefined, problem });
+      this.#statuses.set(url, {
+        name: previous?.name,
+        key: previous?.key,
+        height: undefined,
+        problem,
+      });
     }
   }
 
-  /** Whether more writers say so than may lie, in the order that every host has. */
+  /** Whether more than f writers have ordered the opinion that this writer is dead. */
   #isDeadToOthers(about: Author): boolean {
-    const { network, role } = this.#parts;
+    const { network, role } = this.#deps;
     const { opinions } = role.state;
-    const saying = network.writers.filter(
+    const accusers = network.writers.filter(
       ({ index }) => opinionIn(opinions, index, about) === "dead",
     );
-    return saying.length > network.faults.f;
+    return accusers.length > network.faults.f;
   }
 
   rows(): readonly MirrorRow[] {
-    const { archive, heads, network, neighbours, writer } = this.#parts;
+    const { archive, heads, network, neighbours, writer } = this.#deps;
     const opinions = writer?.vitals.opinions ?? [];
     const writers = network.writers.map(({ name, http, nodeKey, index }): MirrorRow => {
       const isDead =
@@ -120,15 +127,15 @@ export class MirrorList implements Service {
         this.#isDeadToOthers(index);
       const isConvicted = archive.isConvicted(nodeKey);
       const problem = isConvicted ? "convicted" : isDead ? "dead" : undefined;
-      const isSelf = nodeKey === this.#parts.nodeKey.publicKey;
-      const known = this.#known.get(http);
-      const of = { url: http, role: "writer", name, key: nodeKey } as const;
-      if (isSelf) return { ...of, height: heads.servedHeight, behind: 0, problem };
-      const { height, behind, checkpoint } = known ?? { height: undefined };
-      return { ...of, height, behind, checkpoint, problem: problem ?? known?.problem };
+      const isSelf = nodeKey === this.#deps.nodeKey.publicKey;
+      const status = this.#statuses.get(http);
+      const identity = { url: http, role: "writer", name, key: nodeKey } as const;
+      if (isSelf) return { ...identity, height: heads.servedHeight, behind: 0, problem };
+      const { height, behind, checkpoint } = status ?? { height: undefined };
+      return { ...identity, height, behind, checkpoint, problem: problem ?? status?.problem };
     });
     const mirrors = this.#urls.map((url): MirrorRow => {
-      const { name, key, height, behind, checkpoint, problem } = this.#known.get(url) ?? {
+      const { name, key, height, behind, checkpoint, problem } = this.#statuses.get(url) ?? {
         name: undefined,
         key: undefined,
         height: undefined,

@@ -4,23 +4,23 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { ConvictionRecord } from "../../../core/mirror/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 
-/** Counted misdeeds to remember; the oldest are forgotten. */
+/** Offences to remember; the oldest are forgotten. */
 const offencesMax = 10_000;
 
-/** Counts every proven misdeed once, and logs it for the operator. */
+/** Counts each proven misbehaviour once, and logs it for the operator. */
 export class Offences {
   /** Bound: `offencesMax` (10 000); the oldest is dropped. */
   readonly #counted = new Set<string>();
-  readonly #to: { readonly network: Network; readonly log: Log; readonly metrics: Metrics };
+  readonly #deps: { readonly network: Network; readonly log: Log; readonly metrics: Metrics };
 
-  constructor(to: { readonly network: Network; readonly log: Log; readonly metrics: Metrics }) {
-    this.#to = to;
+  constructor(deps: { readonly network: Network; readonly log: Log; readonly metrics: Metrics }) {
+    this.#deps = deps;
   }
 
-  /** Takes a proven misdeed, whether this host found it, heard of it or saw it in the order. */
+  /** Records a proven misbehaviour, whether this host detected it, received the proof, or saw it ordered. */
   tell(proof: Pick<Verdict, "offence" | "culprit" | "detail"> & { readonly kind: string }): void {
     if (!this.#isNew(proof.offence)) return;
-    const { network, log, metrics } = this.#to;
+    const { network, log, metrics } = this.#deps;
     const writer = network.writers.find(({ nodeKey }) => nodeKey === proof.culprit);
     const offender = writer?.name ?? proof.culprit.slice(0, 16);
     // Readers share one label: anybody can create a reader, and metrics must stay bounded.

@@ -24,7 +24,7 @@ import type { Content } from "../retention/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 
-interface PossessionParts {
+interface PossessionDeps {
   readonly network: Network;
   readonly role: { readonly state: { readonly protocol: number } };
   readonly nodeKey: LoadedKey;
@@ -36,29 +36,29 @@ interface PossessionParts {
   readonly onMissing: () => void;
 }
 
-/** Signs for what this host serves, and proves that it has what it claims. */
+/** Signs receipts for what this host serves, and proves possession of the content that it claims to hold. */
 export class PossessionDesk {
-  readonly #parts: PossessionParts;
+  readonly #deps: PossessionDeps;
 
-  constructor(parts: PossessionParts) {
-    this.#parts = parts;
+  constructor(deps: PossessionDeps) {
+    this.#deps = deps;
   }
 
-  /** Signs an answer to a request for a file. */
+  /** Signs the response to a request for a file. */
   receipt(claim: Omit<ServedClaim, "group" | "key">): ServedReceipt | Promise<ServedReceipt> {
-    const { network, nodeKey, role } = this.#parts;
-    const now = { protocol: role.state.protocol, tsMs: claim.createdS * 1000 };
+    const { network, nodeKey, role } = this.#deps;
+    const ruleContext = { protocol: role.state.protocol, tsMs: claim.createdS * 1000 };
     // Earlier releases cannot read receipts that name a refounding.
-    const isNamed = hasDatedRule("receiptsNameRefoundingMs", now);
-    const last = isNamed ? refoundingsOf(network).at(-1) : undefined;
-    const by = { group: network.group, key: nodeKey.publicKey };
-    const known = last === undefined ? {} : { refounded: last.epoch };
-    return signServed({ ...claim, ...by, ...known }, nodeKey.signer);
+    const namesRefounding = hasDatedRule("receiptsNameRefoundingMs", ruleContext);
+    const last = namesRefounding ? refoundingsOf(network).at(-1) : undefined;
+    const signer = { group: network.group, key: nodeKey.publicKey };
+    const refounding = last === undefined ? {} : { refounded: last.epoch };
+    return signServed({ ...claim, ...signer, ...refounding }, nodeKey.signer);
   }
 
   /**
-   * Answers a challenge. If the content is missing or damaged, the host signs nothing, says so and fetches it again. A
-   * disk error therefore never convicts an honest host.
+   * Responds to a challenge. If the content is missing or damaged, the host signs nothing, reports that and fetches it
+   * again. A disk error therefore never convicts an honest host.
    */
   async answer(
     content: Digest,
@@ -66,27 +66,27 @@ export class PossessionDesk {
   ): Promise<
     Result<{ readonly key: PublicKey; readonly answer: Digest; readonly signature?: string }>
   > {
-    const { store, network, nodeKey, content: kept, onMissing } = this.#parts;
+    const { store, network, nodeKey, content: localContent, onMissing } = this.#deps;
     const size = store.blobs.size(content);
     if (size === undefined) {
       if (at !== undefined && this.#shouldHave(content, at)) onMissing();
-      return fail("NOT_FOUND", "this content is not here");
+      return fail("NOT_FOUND", "this host does not have that content");
     }
     const [start, end] = part ?? [0, size];
-    const most = part === undefined ? limits.packedBlobBytesMax : limits.possessionBytesMax;
-    if (start > end || end > size || end - start > most)
+    const bytesMax = part === undefined ? limits.packedBlobBytesMax : limits.possessionBytesMax;
+    if (start > end || end > size || end - start > bytesMax)
       return fail(
         "TOO_LONG",
-        `a question covers at most ${most} bytes of the file; ask for a part of a longer one`,
+        `a challenge covers at most ${bytesMax} bytes; request a range of a larger file`,
       );
-    const bytes = await readPart(store.blobs, content, [start, end]).catch(() => undefined);
+    const bytes = await readRange(store.blobs, content, [start, end]).catch(() => undefined);
     if (bytes === undefined) {
-      kept.wantBlob({ digest: content, size });
+      localContent.wantBlob({ digest: content, size });
       return fail("BUSY", "this content is being fetched again");
     }
     const hash = possessionAnswer(nonce, bytes);
     const { publicKey: key } = nodeKey;
-    // Not signed: a wrong answer about a part could not be proven to others.
+    // Not signed: a wrong response for a range could not be proven to third parties.
     if (part !== undefined) return ok({ key, answer: hash });
     const claim = { group: network.group, key, content, nonce, answer: hash };
     const { signature } = signPossession(claim, nodeKey.signer);
@@ -95,25 +95,25 @@ export class PossessionDesk {
 
   /** Whether the file at that height and path has this content, and this host should keep it. */
   #shouldHave(content: Digest, { height, path }: NonNullable<PossessionQuestion["at"]>): boolean {
-    const { archive, heads, content: kept } = this.#parts;
-    const { retainer } = kept;
+    const { archive, heads, content: localContent } = this.#deps;
+    const { retainer } = localContent;
     const names = parseTreePath(path);
     const record = height <= heads.servedHeight ? archive.height(height) : undefined;
     if (!names.ok || record === undefined || !retainer.keeps(height)) return false;
-    const [tree = "", ...below] = names.value;
-    if (!retainer.holdings.served.has(tree, below.join("/"))) return false;
-    const entry = archive.entry(record, tree, below);
+    const [tree = "", ...segments] = names.value;
+    if (!retainer.holdings.served.has(tree, segments.join("/"))) return false;
+    const entry = archive.entry(record, tree, segments);
     return entry?.kind === "file" && entry.digest === content;
   }
 }
 
-async function readPart(
+async function readRange(
   blobs: BlobStore,
   digest: Digest,
   [start, end]: readonly [number, number],
 ): Promise<Uint8Array> {
   if (start === 0 && end === blobs.size(digest)) return blobs.read(digest);
-  const pieces: Uint8Array[] = [];
-  for await (const piece of blobs.stream(digest, start, end)) pieces.push(piece);
-  return Buffer.concat(pieces);
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of blobs.stream(digest, start, end)) chunks.push(chunk);
+  return Buffer.concat(chunks);
 }

@@ -36,13 +36,13 @@ import { type Archive, hopsIn } from "../store/index.ts";
 import { protocolStatus } from "./protocol-announcer.ts";
 import { OrderClock } from "./time/order-clock.ts";
 
-/** A message is not submitted again within this time, milliseconds. Each administrator has room for `orderedMax`. */
-const againMs = 10_000;
-const orderedMax = 64;
-/** Commits after which the order's clock is right, and how long they are awaited, milliseconds. */
-const [stamps, stampsMs] = [2, 2000];
+/** A message is not submitted again within this time, milliseconds. Each administrator has a quota of `messagesMax`. */
+const resubmitAfterMs = 10_000;
+const messagesMax = 64;
+/** Commits after which order time is current, and how long to wait for them, milliseconds. */
+const [timeCommits, timeCommitsTimeoutMs] = [2, 2000];
 
-interface ChangeParts {
+interface MembershipDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly archive: Archive;
@@ -51,24 +51,27 @@ interface ChangeParts {
   readonly config: { readonly moniker: string };
 }
 
-/** Shows the present epoch and the next one, and submits changes of the committee. */
+/** Reports the current and the next epoch, and submits changes of the committee. */
 export class ChangeDesk {
-  readonly #parts: ChangeParts;
+  readonly #deps: MembershipDeps;
   readonly #clock: OrderClock;
-  /** Messages that were submitted lately, by their effect. */
-  readonly #ordered = new RecentActions(againMs, orderedMax);
+  /** Recently submitted messages, identified by their effect. */
+  readonly #recent = new RecentActions(resubmitAfterMs, messagesMax);
 
-  constructor(parts: ChangeParts) {
-    this.#parts = parts;
-    this.#clock = new OrderClock(parts.role.state.tsMs);
+  constructor(deps: MembershipDeps) {
+    this.#deps = deps;
+    this.#clock = new OrderClock(deps.role.state.tsMs);
   }
 
   report(): EpochReport {
-    const { network, config, role } = this.#parts;
+    const { network, config, role } = this.#deps;
     const { configuration, algorithms } = network;
     const { membership, convicted, tsMs, protocol } = role.state;
     const next = nextEpoch(membership, {
-      ...{ configuration, algorithms, tsMs, protocol },
+      configuration,
+      algorithms,
+      tsMs,
+      protocol,
       convicted: keysOf(convicted, configuration),
     });
     return {
@@ -80,12 +83,16 @@ export class ChangeDesk {
       sinceSize: network.parent?.at.size ?? 0,
       nowMs: tsMs,
       planned: membership.planned.map(({ id, change }) => ({
-        ...{ id, change: changeText(change) },
-        waits: next.ok && next.value.waiting.some((one) => one.id === id),
+        id,
+        change: changeText(change),
+        waits: next.ok && next.value.waiting.some((waiting) => waiting.id === id),
         impossible: next.ok ? next.value.impossible.get(id)?.detail : undefined,
       })),
       proposals: [...membership.proposals].map(([id, { change, nonce, signers, untilMs }]) => ({
-        ...{ id, change: changeText(change), signers: [...signers], untilMs },
+        id,
+        change: changeText(change),
+        signers: [...signers],
+        untilMs,
         record: toBase64(
           encode(changeRecordValue({ group: network.group, nonce, untilMs, change })),
         ),
@@ -105,7 +112,7 @@ export class ChangeDesk {
   }
 
   #joining(): EpochReport["joining"] {
-    const { planned, ready } = this.#parts.role.state.membership;
+    const { planned, ready } = this.#deps.role.state.membership;
     return planned.flatMap(({ change }) => {
       const joiner = joinerOf(change);
       if (joiner === undefined) return [];
@@ -117,7 +124,7 @@ export class ChangeDesk {
   hops(group: Digest, from: number): readonly Uint8Array[] {
     const hops: Uint8Array[] = [];
     let bytes = 0;
-    for (const wire of hopsIn(this.#parts.store.state, { group }, from)) {
+    for (const wire of hopsIn(this.#deps.store.state, { group }, from)) {
       bytes += wire.length;
       if (hops.length >= limits.hopsAtOnce || bytes > limits.syncBytesMax) break;
       hops.push(wire);
@@ -126,13 +133,19 @@ export class ChangeDesk {
   }
 
   get #view(): Parameters<typeof decide>[2] {
-    const { network, verifier, role } = this.#parts;
+    const { network, verifier, role } = this.#deps;
     const { group, configuration, algorithms, startMs } = network;
     const { tsMs: lastMs, convicted, protocol } = role.state;
-    // The order's clock stands still while nothing is ordered. What is ordered now gets the present time.
+    // Order time stands still while nothing is ordered. A message that is ordered now gets the current time.
     const tsMs = Math.max(lastMs, this.#clock.read(lastMs));
     return {
-      ...{ group, configuration, algorithms, startMs, verifier, tsMs, protocol },
+      group,
+      configuration,
+      algorithms,
+      startMs,
+      verifier,
+      tsMs,
+      protocol,
       convicted: keysOf(convicted, configuration),
     };
   }
@@ -142,73 +155,75 @@ export class ChangeDesk {
    * NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY.
    */
   change(wire: Uint8Array): Result<{ readonly id: Digest }> {
-    const { network, archive, role } = this.#parts;
-    const read = readChange(wire, network.group);
-    if (!read.ok) return read;
-    const { id } = read.value;
-    const came = archive.outcome(id);
-    if (came?.outcome === "refused")
-      return fail("REFUSED", `the order refused this change: ${came.conflicts.join("; ")}`);
-    if (came !== undefined) return ok({ id });
-    const decided = decide(role.state.membership, read.value, this.#view);
-    if (!decided.ok) return decided;
-    if (decided.value.kind === "refused") {
-      const { code, detail } = decided.value.fault;
-      const isEnd = read.value.record.change.kind === "end-epoch";
-      const next = "a planned change keeps the epoch from ending; see: smalti member plan";
-      return fail(code, isEnd ? `${detail}; ${next}` : detail);
+    const { network, archive, role } = this.#deps;
+    const parsed = readChange(wire, network.group);
+    if (!parsed.ok) return parsed;
+    const { id } = parsed.value;
+    const outcome = archive.outcome(id);
+    if (outcome?.outcome === "refused")
+      return fail("REFUSED", `the order refused this change: ${outcome.conflicts.join("; ")}`);
+    if (outcome !== undefined) return ok({ id });
+    const decision = decide(role.state.membership, parsed.value, this.#view);
+    if (!decision.ok) return decision;
+    if (decision.value.kind === "refused") {
+      const { code, detail } = decision.value.fault;
+      const isEnd = parsed.value.record.change.kind === "end-epoch";
+      const hint = "a planned change keeps the epoch from ending; see: smalti member plan";
+      return fail(code, isEnd ? `${detail}; ${hint}` : detail);
     }
-    const relying =
-      read.value.record.change.kind === "withdraw"
-        ? withdrawalFault(decided.value.membership, this.#view)
+    const dependencyFault =
+      parsed.value.record.change.kind === "withdraw"
+        ? withdrawalFault(decision.value.membership, this.#view)
         : undefined;
-    if (relying !== undefined)
+    if (dependencyFault !== undefined)
       return fail(
         "BAD_CHANGE",
-        `other planned changes rely on this one (without it, ${relying.detail}): withdraw those first; see: smalti member plan`,
+        `other planned changes rely on this one (without it, ${dependencyFault.detail}): withdraw those first; see: smalti member plan`,
       );
     // Identified by its effect, not by its bytes: useless signatures give any number of different encodings.
-    const { kind, membership } = decided.value;
+    const { kind, membership } = decision.value;
     const proposal = membership.proposals.get(id);
-    const what = `${id} ${kind} ${proposal?.signers.size ?? 0}`;
-    // One administrator alone must not use up the room of the others, nor of what enough of them signed.
+    const effect = `${id} ${kind} ${proposal?.signers.size ?? 0}`;
+    // One administrator must not use up the quota of the others, nor that of changes with enough signatures.
     const cause = proposal?.proposer ?? "decided";
-    return this.#order(messageKinds.change, { wire, what, cause }) ?? ok({ id });
+    return this.#order(messageKinds.change, { wire, effect, cause }) ?? ok({ id });
   }
 
   ready(wire: Uint8Array): Result<undefined> {
-    const said = onReady(this.#parts.role.state.membership, wire, this.#view);
-    if (!said.ok) return said;
-    const what = [...said.value.ready].join(" ");
-    return this.#order(messageKinds.ready, { wire, what, cause: "ready" }) ?? ok(undefined);
+    const membership = onReady(this.#deps.role.state.membership, wire, this.#view);
+    if (!membership.ok) return membership;
+    const effect = [...membership.value.ready].join(" ");
+    return this.#order(messageKinds.ready, { wire, effect, cause: "ready" }) ?? ok(undefined);
   }
 
   #order(
     kind: number,
-    { wire, ...action }: Record<"what" | "cause", string> & { readonly wire: Uint8Array },
+    { wire, ...action }: Record<"effect" | "cause", string> & { readonly wire: Uint8Array },
   ): Result<never> | undefined {
-    const { whyNot } = this.#parts.role;
+    const { whyNot } = this.#deps.role;
     if (whyNot !== undefined) return { ok: false, error: whyNot };
-    // The same message would seem to have an effect until it is ordered.
-    const begun = this.#ordered.begin(action.what, action.cause);
-    if (begun === "done") return undefined;
-    if (begun === "full") return fail("BUSY", "too many changes at once; try again");
+    // Until it is ordered, a repeated message would still seem to have an effect.
+    const status = this.#recent.begin(action.effect, action.cause);
+    if (status === "done") return undefined;
+    if (status === "full")
+      return fail("BUSY", "too many changes are pending; retry in a few seconds");
     void this.#submit(kind, Uint8Array.from(wire));
     return undefined;
   }
 
   /**
-   * Submits a message. Hosts judge it by the time of the order, which stands still while the network is idle. So
-   * timestamps go first: otherwise a change would be out of time, or an epoch would end before all writers had new keys.
-   * They always do, since this host's clock may be too wrong to tell whether the order's is.
+   * Submits a message. Hosts validate it against order time, which stands still while the network is idle, so `timeUp`
+   * messages go first. Otherwise a change would be outside its validity period, or an epoch would end before all
+   * writers had new keys. They are always sent, because this host's clock may be too wrong to tell whether order time
+   * is behind.
    */
   async #submit(kind: number, wire: Uint8Array): Promise<void> {
-    const { network, role } = this.#parts;
-    const endMs = performance.now() + stampsMs;
+    const { network, role } = this.#deps;
+    const deadlineMs = performance.now() + timeCommitsTimeoutMs;
     // The next epoch takes over only what was submitted before it.
     const mayWait = (): boolean =>
-      performance.now() < endMs && role.state.membership.endingMs === undefined;
-    for (let i = 0; i < stamps && mayWait(); i++) {
+      performance.now() < deadlineMs && role.state.membership.endingMs === undefined;
+    for (let i = 0; i < timeCommits && mayWait(); i++) {
       const { index } = role.state.commit;
       role.order(messageKinds.timeUp, encodeTimeUp(network.epoch));
       while (role.state.commit.index === index && mayWait()) await sleep(25);

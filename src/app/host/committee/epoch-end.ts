@@ -28,12 +28,12 @@ import { OrderClock } from "./time/order-clock.ts";
 
 /** Interval at which a writer orders `timeUp` after the time limit, until the epoch ends, milliseconds. */
 const timeUpEveryMs = 2000;
-/** A host's word that it is in a later epoch counts once in this time, milliseconds, and so many do. */
-const [toldEveryMs, toldMax] = [10_000, 64];
-/** Interval at which a writer without a quorum looks for a later epoch at the others, milliseconds. */
-const seekEveryMs = 3000;
+/** A host's claim to be in a later epoch is checked once in this time, milliseconds, for at most this many hosts. */
+const [claimEveryMs, claimsMax] = [10_000, 64];
+/** Interval at which a writer without a quorum polls the other writers for a later epoch, milliseconds. */
+const pollEveryMs = 3000;
 
-interface EndParts {
+interface EpochEndDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly writer: WriterRole;
@@ -44,13 +44,13 @@ interface EndParts {
   readonly nodeKey: LoadedKey;
   readonly keysDirectory: string;
   readonly log: Log;
-  /** Has the host go on in the next epoch. */
+  /** Moves the host to the next epoch. */
   readonly moveOn: () => void;
 }
 
-/** Does a writer's duties at the end of an epoch and at the beginning of the next one. */
+/** Performs a writer's tasks at the end of an epoch and at the beginning of the next one. */
 export class EpochEnd implements Service {
-  readonly #parts: EndParts;
+  readonly #deps: EpochEndDeps;
   readonly #writer: WriterRole;
   readonly #directory: string;
   readonly #config: ReturnType<typeof mirrorConfigOf>;
@@ -61,25 +61,25 @@ export class EpochEnd implements Service {
   #announcedMs: number | undefined;
   #isErasing = false;
   /**
-   * Servers that are being asked for hops, each once at a time, however often a peer greets. Bound: the other writers,
-   * each while a request to it runs.
+   * Servers from which hops (epoch-change proofs) are being fetched: one request at a time for each, however often a
+   * peer connects. Bound: the other writers, each while its request runs.
    */
-  readonly #asked = new Set<string>();
-  /** Hosts that said so lately. Strangers may claim anything, as often as they like. */
-  readonly #told = new RecentActions(toldEveryMs, toldMax);
+  readonly #fetching = new Set<string>();
+  /** Hosts that recently claimed a later epoch. Unknown hosts may claim anything, as often as they like. */
+  readonly #recentClaims = new RecentActions(claimEveryMs, claimsMax);
 
-  constructor(parts: EndParts) {
-    this.#parts = parts;
-    this.#writer = parts.writer;
-    this.#directory = parts.keysDirectory;
-    this.#config = mirrorConfigOf(parts.network, parts.verifier);
-    this.#clock = new OrderClock(parts.writer.state.tsMs);
+  constructor(deps: EpochEndDeps) {
+    this.#deps = deps;
+    this.#writer = deps.writer;
+    this.#directory = deps.keysDirectory;
+    this.#config = mirrorConfigOf(deps.network, deps.verifier);
+    this.#clock = new OrderClock(deps.writer.state.tsMs);
   }
 
   start(): void {
-    void every(seekEveryMs, this.#stop.signal, () => {
-      this.#endByTime();
-      void this.#seek();
+    void every(pollEveryMs, this.#stop.signal, () => {
+      this.#endIfExpired();
+      void this.#findLaterEpoch();
     });
     this.look();
   }
@@ -89,53 +89,53 @@ export class EpochEnd implements Service {
   }
 
   /**
-   * Starts the duties that are due. Called after every ordered message about epochs, and after every certified
+   * Starts the tasks that are due. Called after every ordered message about epochs, and after every certified
    * checkpoint.
    */
   look(): void {
     if (this.#stop.signal.aborted) return;
-    if (this.#parts.heads.isOver(this.#writer.state)) return this.#advance();
+    if (this.#deps.heads.isOver(this.#writer.state)) return this.#advance();
     const { endingMs, next } = this.#writer.state.membership;
     if (endingMs !== undefined && next === undefined && endingMs !== this.#announcedMs) {
       this.#announcedMs = endingMs;
-      void this.#guarded("announce keys for the next epoch", () => this.#announce());
-      void this.#guarded("end the epoch", () => this.#endInTime(endingMs));
+      void this.#logFailure("announce keys for the next epoch", () => this.#announceKeys());
+      void this.#logFailure("end the epoch", () => this.#endAfterTimeout(endingMs));
     }
-    if (hasCertified(this.#parts.network, this.#parts.heads) && !this.#isErasing) {
+    if (hasCertified(this.#deps.network, this.#deps.heads) && !this.#isErasing) {
       this.#isErasing = true;
-      void this.#guarded("erase the keys of the last epoch", () => this.#erase());
+      void this.#logFailure("erase the keys of the last epoch", () => this.#erase());
     }
   }
 
   #advance(): void {
     this.stop();
-    this.#parts.moveOn();
+    this.#deps.moveOn();
   }
 
-  async #guarded(what: string, work: () => Promise<void>): Promise<void> {
+  async #logFailure(action: string, work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (error) {
       if (!this.#stop.signal.aborted)
-        this.#parts.log.error({ reason: String(error) }, `cannot ${what}`);
+        this.#deps.log.error({ reason: String(error) }, `cannot ${action}`);
     }
   }
 
-  async #announce(): Promise<void> {
-    const { network, nodeKey, config } = this.#parts;
+  async #announceKeys(): Promise<void> {
+    const { network, nodeKey, config } = this.#deps;
     if (!config.consensus.fresh_keys) return;
     const epoch = network.epoch + 1;
     const { block, cosign } = await freshKeys(this.#directory, { group: network.group, epoch });
-    const about = { group: network.group, epoch, nodeKey: nodeKey.publicKey };
-    const wire = encodeFreshKeys(about, { block: block.signer, cosign: cosign.signer });
+    const owner = { group: network.group, epoch, nodeKey: nodeKey.publicKey };
+    const wire = encodeFreshKeys(owner, { block: block.signer, cosign: cosign.signer });
     this.#writer.submit(messageKinds.freshKeys, wire);
   }
 
   /**
-   * Ends the epoch although some writers are away and announce no keys. The order's clock must pass the time limit, so
-   * a message is ordered after it.
+   * Ends the epoch although some writers are offline and announce no keys. Order time must pass the time limit, so a
+   * message is ordered after it.
    */
-  async #endInTime(endingMs: number): Promise<void> {
+  async #endAfterTimeout(endingMs: number): Promise<void> {
     const isEnding = (): boolean => {
       const { membership } = this.#writer.state;
       return membership.endingMs === endingMs && membership.next === undefined;
@@ -147,14 +147,14 @@ export class EpochEnd implements Service {
     }
   }
 
-  /** Ends an epoch whose time is up. In a quiet network the order's clock stands still until a message is ordered. */
-  #endByTime(): void {
+  /** Ends an epoch whose time is up. In an idle network, order time stands still until a message is ordered. */
+  #endIfExpired(): void {
     const tsMs = this.#clock.read(this.#writer.state.tsMs);
     if (endsAt(this.#writer.state, { config: this.#config, tsMs })) this.#submitTimeUp();
   }
 
   #submitTimeUp(): void {
-    const wire = encodeTimeUp(this.#parts.network.epoch);
+    const wire = encodeTimeUp(this.#deps.network.epoch);
     const submit = (): boolean => this.#writer.order(messageKinds.timeUp, wire).ok;
     this.#submissions.submit("time", this.#writer.state.commit.index, submit);
   }
@@ -164,26 +164,26 @@ export class EpochEnd implements Service {
   }
 
   async #erase(): Promise<void> {
-    const { network, nodeKey, log } = this.#parts;
+    const { network, nodeKey, log } = this.#deps;
     const { epoch } = network;
-    const { erased, isKeeping } = await eraseUnneededKeys({ ...this.#parts, role: this.#writer });
+    const { erased, isKeeping } = await eraseUnneededKeys({ ...this.#deps, role: this.#writer });
     if (erased > 0) log.info({ epoch, files: erased }, "erased the keys of earlier epochs");
-    // Shares are still being reshared. That is ordered, and this host looks again.
+    // A resharing is still in progress. Its messages are ordered, which triggers another poll.
     if (isKeeping) {
       this.#isErasing = false;
       return;
     }
-    const self = network.writers.find((one) => one.nodeKey === nodeKey.publicKey);
-    const isSaid = self === undefined || this.#writer.state.membership.erased.has(self.index);
-    if (!isSaid) this.#writer.submit(messageKinds.erased, encodeErased(epoch));
+    const self = network.writers.find((writer) => writer.nodeKey === nodeKey.publicKey);
+    const isReported = self === undefined || this.#writer.state.membership.erased.has(self.index);
+    if (!isReported) this.#writer.submit(messageKinds.erased, encodeErased(epoch));
   }
 
   /**
-   * Looks for a later epoch at the other writers, if this one is over, or if this host has no quorum: it may be the
-   * last one here.
+   * Polls the other writers for a later epoch, if this epoch is over or this host has no quorum: it may be the last one
+   * left in the epoch.
    */
-  async #seek(): Promise<void> {
-    const { network, nodeKey } = this.#parts;
+  async #findLaterEpoch(): Promise<void> {
+    const { network, nodeKey } = this.#deps;
     const isAlone = this.#writer.vitals.peers.length < network.quorum - 1;
     const isOver = this.#writer.state.membership.next !== undefined;
     if (!isAlone && !isOver) return;
@@ -192,28 +192,28 @@ export class EpochEnd implements Service {
   }
 
   /**
-   * Takes a host's word that it is in a later epoch. The writers that this one knows may all have been replaced while it
-   * was away.
+   * Handles a host's claim to be in a later epoch. All writers that this host knows may have been replaced while it was
+   * offline.
    */
   heard(url: string, epoch: number): void {
-    const isLater = epoch > this.#parts.network.epoch;
-    if (isLater && this.#told.begin(url) === "new")
-      void this.seekAt(url, this.#parts.neighbours.reach);
+    const isLater = epoch > this.#deps.network.epoch;
+    if (isLater && this.#recentClaims.begin(url) === "new")
+      void this.seekAt(url, this.#deps.neighbours.reach);
   }
 
-  /** Asks a host for hops into later epochs, and moves on if it has any. */
+  /** Fetches hops into later epochs from a host, and advances if it has any. */
   async seekAt(server: string, reach?: Reach): Promise<void> {
-    if (this.#asked.has(server)) return;
-    this.#asked.add(server);
-    await this.#seekAt(server, reach).finally(() => this.#asked.delete(server));
+    if (this.#fetching.has(server)) return;
+    this.#fetching.add(server);
+    await this.#fetchHops(server, reach).finally(() => this.#fetching.delete(server));
   }
 
-  async #seekAt(server: string, reach: Reach | undefined): Promise<void> {
-    const { network, verifier } = this.#parts;
+  async #fetchHops(server: string, reach: Reach | undefined): Promise<void> {
+    const { network, verifier } = this.#deps;
     const trust = { network, verifier };
     const { signal } = this.#stop;
-    const how = { timeoutMs: 2000, signal, reach };
-    const found = await hopsFrom(server, trust, how).catch(() => []);
-    if (!signal.aborted && storeHops(found, this.#parts)) this.#advance();
+    const options = { timeoutMs: 2000, signal, reach };
+    const hops = await hopsFrom(server, trust, options).catch(() => []);
+    if (!signal.aborted && storeHops(hops, this.#deps)) this.#advance();
   }
 }

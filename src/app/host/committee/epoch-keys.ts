@@ -22,22 +22,22 @@ type Role = keyof RoleKeys;
 const roles = ["block", "cosign"] as const;
 
 /** A group in one of its epochs. */
-type EpochOf = Pick<Network, "group" | "epoch">;
+type GroupEpoch = Pick<Network, "group" | "epoch">;
 
-/** Prefix of the key files of an epoch. Keys made by `smalti init` have none. */
-export function nameOf({ group, epoch }: EpochOf): string {
+/** Prefix of the key files of an epoch. Keys created by `smalti init` have none. */
+export function nameOf({ group, epoch }: GroupEpoch): string {
   return `epoch-${group.slice(0, 16)}-${epoch}-`;
 }
 
 /** Prefixes of the key pairs in a directory. */
-async function pairsIn(directory: string): Promise<readonly string[]> {
+async function listKeyPairs(directory: string): Promise<readonly string[]> {
   const names = await readdir(directory);
   return names.flatMap(
     (name) => /^((?:epoch-[0-9a-f]{16}-\d{1,9}-)?)block\.json$/.exec(name)?.[1] ?? [],
   );
 }
 
-const fileOf = (directory: string, pair: string, role: Role): string =>
+const keyFile = (directory: string, pair: string, role: Role): string =>
   join(directory, `${pair}${role}.json`);
 
 /** Finds the keys that a configuration names for this host. Throws KEY_*. */
@@ -45,10 +45,10 @@ export async function keysNamedBy(
   { blockKey, cosignKey, name }: Pick<Member, "name" | "blockKey" | "cosignKey">,
   directory: string,
 ): Promise<RoleKeys> {
-  for (const pair of await pairsIn(directory)) {
-    const block = await keyIn(fileOf(directory, pair, "block"), "block");
+  for (const pair of await listKeyPairs(directory)) {
+    const block = await loadIfIntact(keyFile(directory, pair, "block"), "block");
     if (block?.publicKey !== blockKey) continue;
-    const cosign = await keyIn(fileOf(directory, pair, "cosign"), "cosign");
+    const cosign = await loadIfIntact(keyFile(directory, pair, "cosign"), "cosign");
     if (cosign?.publicKey === cosignKey) return { block, cosign };
   }
   throw new ConfigError(
@@ -61,9 +61,9 @@ export async function keysNamedBy(
 export async function checkRoleKeys(directory: string): Promise<void> {
   let fault: unknown;
   // Without any pair, the fault is that the keys of `smalti init` are missing.
-  for (const pair of [...(await pairsIn(directory)), ""]) {
+  for (const pair of [...(await listKeyPairs(directory)), ""]) {
     try {
-      for (const role of roles) await loadKeyFile(fileOf(directory, pair, role), role);
+      for (const role of roles) await loadKeyFile(keyFile(directory, pair, role), role);
       return;
     } catch (error) {
       fault ??= error;
@@ -77,22 +77,25 @@ function isTorn(error: unknown): boolean {
 }
 
 /** Loads a key; `undefined` if a crash left its file half written. Such a key was never announced. */
-function keyIn(path: string, role: Role): Promise<LoadedKey | undefined> {
+function loadIfIntact(path: string, role: Role): Promise<LoadedKey | undefined> {
   return loadKeyFile(path, role).catch((error: unknown) => {
     if (isTorn(error)) return undefined;
     throw error;
   });
 }
 
-/** Returns the keys for a future epoch, always the same ones. They are durable before anybody is told of them. */
-export async function freshKeys(directory: string, of: EpochOf): Promise<RoleKeys> {
-  const made = async (role: Role): Promise<LoadedKey> => {
-    const path = fileOf(directory, nameOf(of), role);
-    const isThere = await access(path).then(
+/**
+ * Creates or loads the keys for a future epoch, so they are always the same. They are durable before they are
+ * announced.
+ */
+export async function freshKeys(directory: string, target: GroupEpoch): Promise<RoleKeys> {
+  const loadOrCreate = async (role: Role): Promise<LoadedKey> => {
+    const path = keyFile(directory, nameOf(target), role);
+    const exists = await access(path).then(
       () => true,
       () => false,
     );
-    if (!isThere) return createKeyFile(path, role);
+    if (!exists) return createKeyFile(path, role);
     return loadKeyFile(path, role).catch(async (error: unknown) => {
       if (!isTorn(error)) throw error;
       // A crash interrupted the write, so the key was never announced.
@@ -100,29 +103,31 @@ export async function freshKeys(directory: string, of: EpochOf): Promise<RoleKey
       return createKeyFile(path, role);
     });
   };
-  return { block: await made("block"), cosign: await made("cosign") };
+  return { block: await loadOrCreate("block"), cosign: await loadOrCreate("cosign") };
 }
 
 /** All block keys that this host has, also those of earlier epochs. */
 export async function blockKeysIn(directory: string): Promise<ReadonlyMap<PublicKey, LoadedKey>> {
-  const files = (await pairsIn(directory)).map((pair) => fileOf(directory, pair, "block"));
-  const keys = await Promise.all(files.map((file) => keyIn(file, "block")));
+  const files = (await listKeyPairs(directory)).map((pair) => keyFile(directory, pair, "block"));
+  const keys = await Promise.all(files.map((file) => loadIfIntact(file, "block")));
   return new Map(keys.flatMap((key) => (key === undefined ? [] : [[key.publicKey, key]])));
 }
 
-/** Finds the first block key here that is among these. */
+/** Finds the first local block key that is among `keys`. */
 export async function blockKeyAmong(
   directory: string,
   keys: readonly PublicKey[],
 ): Promise<LoadedKey | undefined> {
-  for (const pair of await pairsIn(directory)) {
-    const key = await keyIn(fileOf(directory, pair, "block"), "block");
+  for (const pair of await listKeyPairs(directory)) {
+    const key = await loadIfIntact(keyFile(directory, pair, "block"), "block");
     if (key !== undefined && keys.includes(key.publicKey)) return key;
   }
   return undefined;
 }
 
-/** Erases keys of past epochs that the present one does not use, but for `kept`. Returns the number of erased files. */
+/**
+ * Erases keys of past epochs that the current one does not use, except for `kept`. Returns the number of erased files.
+ */
 export async function eraseOldKeys(
   directory: string,
   {
@@ -135,18 +140,18 @@ export async function eraseOldKeys(
     readonly kept?: ReadonlySet<PublicKey>;
   },
 ): Promise<number> {
-  const named = ({ configuration }: Network): readonly PublicKey[] =>
+  const keysInEpoch = ({ configuration }: Network): readonly PublicKey[] =>
     configuration.members
       .filter((member) => member.nodeKey === nodeKey)
       .flatMap(({ blockKey, cosignKey }) => [blockKey, cosignKey]);
-  const now = new Set([...named(network), ...kept]);
-  const old = new Set(lineageOf(network).flatMap(named));
+  const needed = new Set([...keysInEpoch(network), ...kept]);
+  const old = new Set(lineageOf(network).flatMap(keysInEpoch));
   let erased = 0;
-  for (const pair of await pairsIn(directory)) {
+  for (const pair of await listKeyPairs(directory)) {
     for (const role of roles) {
-      const path = fileOf(directory, pair, role);
+      const path = keyFile(directory, pair, role);
       const key = await loadKeyFile(path, role).catch(() => undefined);
-      if (key === undefined || now.has(key.publicKey) || !old.has(key.publicKey)) continue;
+      if (key === undefined || needed.has(key.publicKey) || !old.has(key.publicKey)) continue;
       await eraseKeyFile(path);
       erased++;
     }
@@ -155,17 +160,17 @@ export async function eraseOldKeys(
 }
 
 /**
- * Whether this host may have signed in this epoch already, even with another disk. A mark beside the keys says so, so
- * that a host that lost its data directory does not sign twice.
+ * Whether this host may already have signed in this epoch, even with another disk. A marker file beside the keys
+ * records that, so that a host that lost its data directory does not sign twice.
  */
-export async function hasEntered(directory: string, of: EpochOf): Promise<boolean> {
-  return (await readdir(directory)).includes(`${nameOf(of)}entered`);
+export async function hasEntered(directory: string, target: GroupEpoch): Promise<boolean> {
+  return (await readdir(directory)).includes(`${nameOf(target)}entered`);
 }
 
 /**
- * Whether this host has been in a later epoch. A host that lost its data begins in the first epoch and finds this: it
- * can only follow there. Prepared keys prove nothing: a host makes them while its epoch ends, and may use its present
- * ones in the next epoch too.
+ * Whether this host has been in a later epoch. A host that lost its data starts in the first epoch, and may then only
+ * follow. Prepared keys prove nothing: a host creates them while its epoch ends, and may use its current keys in the
+ * next epoch too.
  */
 export async function hasMovedOn(
   directory: string,
@@ -176,11 +181,11 @@ export async function hasMovedOn(
   const { group, epoch } = network;
   const pattern = /^epoch-([0-9a-f]{16})-(\d{1,9})-(entered|block\.json)$/;
   const later = (await readdir(directory)).flatMap((name) => {
-    const [, of, number, what] = pattern.exec(name) ?? [];
-    return of === group.slice(0, 16) && Number(number) > epoch ? [what] : [];
+    const [, groupPrefix, epochText, suffix] = pattern.exec(name) ?? [];
+    return groupPrefix === group.slice(0, 16) && Number(epochText) > epoch ? [suffix] : [];
   });
   if (later.length === 0 || later.includes("entered")) return later.length > 0;
-  // Its present keys are erased only when it begins a later epoch.
+  // Its current keys are erased only when it begins a later epoch.
   return keysNamedBy(member, directory).then(
     () => false,
     (error: unknown) => {
@@ -191,42 +196,48 @@ export async function hasMovedOn(
 }
 
 /**
- * Writes that mark, with the number of the epoch's writers and the URLs of the other ones. It must be durable before
- * anything is signed in the epoch.
+ * Writes the marker of {@link hasEntered}, with the number of the epoch's writers and the URLs of the others. It must
+ * be durable before anything is signed in the epoch.
  */
 export async function markEntered(
   directory: string,
-  of: EpochOf,
+  target: GroupEpoch,
   others: readonly string[] = [],
 ): Promise<void> {
   const text = [others.length + 1, ...others].map((line) => `${line}\n`).join("");
-  await replaceFile(join(directory, `${nameOf(of)}entered`), text);
+  await replaceFile(join(directory, `${nameOf(target)}entered`), text);
 }
 
-/** What such a mark says. An earlier release did not note the number of writers. */
-interface Mark {
+/** The content of an epoch marker. An earlier release did not record the number of writers. */
+interface EpochMarker {
   readonly epoch: number;
   readonly writers: number | undefined;
   readonly others: readonly string[];
 }
 
-/** Returns the mark of the last epoch of a group in which this host signed; `undefined` if there is none. */
-export async function lastMark(directory: string, of: EpochOf): Promise<Mark | undefined> {
+/** Returns the marker of the last epoch of a group in which this host signed; `undefined` if there is none. */
+export async function lastMark(
+  directory: string,
+  target: GroupEpoch,
+): Promise<EpochMarker | undefined> {
   const epoch = (await readdir(directory)).reduce((last, name) => {
-    const [, group, number] = /^epoch-([0-9a-f]{16})-(\d{1,9})-entered$/.exec(name) ?? [];
-    return group === of.group.slice(0, 16) ? Math.max(last, Number(number)) : last;
+    const [, group, epochText] = /^epoch-([0-9a-f]{16})-(\d{1,9})-entered$/.exec(name) ?? [];
+    return group === target.group.slice(0, 16) ? Math.max(last, Number(epochText)) : last;
   }, 0);
   if (epoch === 0) return undefined;
-  const text = await readFile(join(directory, `${nameOf({ ...of, epoch })}entered`), "utf8");
+  const text = await readFile(join(directory, `${nameOf({ ...target, epoch })}entered`), "utf8");
   const writers = /^\d+(?=\n)/.exec(text)?.[0];
   const others = text.split("\n").filter((url) => /^https?:/.test(url) && URL.canParse(url));
   return { epoch, writers: writers === undefined ? undefined : Number(writers), others };
 }
 
 /**
- * Returns the URLs of the writers beside which this host signed last. If it lost its data, the writers of the genesis
- * may all be gone.
+ * Returns the URLs of the other writers of the last epoch in which this host signed. If it lost its data, the writers
+ * of the genesis may all be gone.
  */
-export async function writersMet(directory: string, of: EpochOf): Promise<readonly string[]> {
-  return (await lastMark(directory, of))?.others ?? [];
+export async function writersMet(
+  directory: string,
+  target: GroupEpoch,
+): Promise<readonly string[]> {
+  return (await lastMark(directory, target))?.others ?? [];
 }

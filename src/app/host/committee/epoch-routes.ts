@@ -8,7 +8,7 @@ import type { ProtocolAnnouncer } from "./protocol-announcer.ts";
 import type { RefoundingDesk } from "./refounding-desk.ts";
 import type { SnapshotDesk } from "./snapshot-desk.ts";
 
-interface Duties {
+interface EpochServices {
   readonly network: Pick<Network, "group">;
   readonly changes: ChangeDesk;
   readonly protocols: ProtocolAnnouncer;
@@ -16,41 +16,44 @@ interface Duties {
   readonly refounding: RefoundingDesk;
 }
 
-/** Serves the present and the next configuration and the hops between epochs. Takes changes of the committee. */
-export function epochRoutes(server: FastifyInstance, now: () => Duties): void {
+/**
+ * Serves the current and the next configuration, and the hops (epoch-change proofs). Accepts changes of the committee.
+ */
+export function epochRoutes(server: FastifyInstance, current: () => EpochServices): void {
   server.get("/.smalti/epochs", (request, reply) => {
-    const { group = now().network.group, from = "0" } = request.query as Record<string, string>;
+    const { group = current().network.group, from = "0" } = request.query as Record<string, string>;
     const epoch = natural(from);
     if (!isDigest(group) || epoch === undefined)
       return refuseCode(reply, "BAD_REQUEST", "group must be 64 hex digits, and from a number");
     return reply
       .header("cache-control", "no-store")
       .type("application/cbor")
-      .send(Buffer.from(encode([...now().changes.hops(group, epoch)])));
+      .send(Buffer.from(encode([...current().changes.hops(group, epoch)])));
   });
   server.get("/.smalti/epoch.json", (_, reply) =>
-    reply.header("cache-control", "no-store").send(now().changes.report()),
+    reply.header("cache-control", "no-store").send(current().changes.report()),
   );
   server.get("/.smalti/v1/protocols", (_, reply) =>
-    reply.header("cache-control", "no-store").send(now().protocols.announcements),
+    reply.header("cache-control", "no-store").send(current().protocols.announcements),
   );
-  snapshotRoutes(server, now);
-  refoundingRoutes(server, now);
-  const small = { bodyLimit: limits.messageBytesMax };
-  server.post("/.smalti/v1/changes", small, (request, reply) =>
-    answer(reply, now().changes.change(bodyOf(request))),
+  snapshotRoutes(server, current);
+  refoundingRoutes(server, current);
+  const options = { bodyLimit: limits.messageBytesMax };
+  server.post("/.smalti/v1/changes", options, (request, reply) =>
+    answer(reply, current().changes.change(bodyOf(request))),
   );
-  server.post("/.smalti/v1/ready", small, (request, reply) => {
-    const taken = now().changes.ready(bodyOf(request));
-    return answer(reply, taken.ok ? { ok: true, value: { ok: true } } : taken);
+  server.post("/.smalti/v1/ready", options, (request, reply) => {
+    const result = current().changes.ready(bodyOf(request));
+    return answer(reply, result.ok ? { ok: true, value: { ok: true } } : result);
   });
 }
 
 /** Serves the snapshot with which an epoch began: its proof, its list of pieces, and the pieces. */
-function snapshotRoutes(server: FastifyInstance, now: () => Duties): void {
+function snapshotRoutes(server: FastifyInstance, current: () => EpochServices): void {
   server.get("/.smalti/state", (_, reply) => {
-    const offer = now().snapshots.offer();
-    if (offer === undefined) return refuseCode(reply, "NOT_FOUND", "no snapshot is here");
+    const offer = current().snapshots.offer();
+    if (offer === undefined)
+      return refuseCode(reply, "NOT_FOUND", "this host has no state snapshot");
     return reply
       .header("cache-control", "no-store")
       .type("application/cbor")
@@ -61,7 +64,7 @@ function snapshotRoutes(server: FastifyInstance, now: () => Duties): void {
     const bytes = natural((request.query as { bytes?: string }).bytes);
     if (!isDigest(digest) || bytes === undefined || bytes > limits.snapshotListBytesMax)
       return refuseCode(reply, "BAD_REQUEST", "name a piece by its digest and length in bytes");
-    const piece = await outflow.reading(() => now().snapshots.piece(digest, bytes));
+    const piece = await outflow.reading(() => current().snapshots.piece(digest, bytes));
     if (!piece.ok) return answer(reply, piece);
     reply.header("cache-control", "public, max-age=31536000, immutable");
     reply.type("application/octet-stream");
@@ -69,21 +72,22 @@ function snapshotRoutes(server: FastifyInstance, now: () => Duties): void {
   });
 }
 
-/** Serves what administrators need to refound a network whose committee is lost, and takes their documents. */
-function refoundingRoutes(server: FastifyInstance, now: () => Duties): void {
+/** Serves what administrators need to refound a network whose committee is lost, and accepts their documents. */
+function refoundingRoutes(server: FastifyInstance, current: () => EpochServices): void {
   server.get("/.smalti/v1/refounding", (_, reply) => {
-    const base = now().refounding.base();
-    if (base === undefined) return refuseCode(reply, "NOT_FOUND", "nothing is certified here");
+    const base = current().refounding.base();
+    if (base === undefined)
+      return refuseCode(reply, "NOT_FOUND", "this host has no certified checkpoint");
     return reply
       .header("cache-control", "no-store")
       .type("application/cbor")
       .send(Buffer.from(base));
   });
-  const limited = { bodyLimit: 2 * limits.hopBytesMax };
-  server.post("/.smalti/v1/refounding", limited, async (request, reply) =>
-    answer(reply, await now().refounding.take(bodyOf(request))),
+  const options = { bodyLimit: 2 * limits.hopBytesMax };
+  server.post("/.smalti/v1/refounding", options, async (request, reply) =>
+    answer(reply, await current().refounding.take(bodyOf(request))),
   );
-  server.post("/.smalti/v1/contest", limited, (request, reply) =>
-    answer(reply, now().refounding.contest(bodyOf(request))),
+  server.post("/.smalti/v1/contest", options, (request, reply) =>
+    answer(reply, current().refounding.contest(bodyOf(request))),
   );
 }

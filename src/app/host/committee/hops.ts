@@ -6,35 +6,35 @@ import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
 /**
- * Stores the hops into later epochs that a server showed, up to the first one that this host refuses. Returns whether
+ * Stores the hops (epoch-change proofs) that a server sent, up to the first one that this host refuses. Returns whether
  * it stored any.
  */
 export function storeHops(
-  found: readonly FoundHop[],
-  by: {
+  hops: readonly FoundHop[],
+  deps: {
     readonly store: { readonly state: StateStore };
     readonly heads: Heads;
     readonly log: Log;
     readonly verifier: Verifier;
   },
 ): boolean {
-  const { store, heads, log, verifier } = by;
-  let isKept = false;
-  for (const { from, to, wire } of found) {
+  const { store, heads, log, verifier } = deps;
+  let hasStored = false;
+  for (const { from, to, wire } of hops) {
     if (isRefused(to, { state: store.state, note: heads.newest?.note, verifier })) {
       log.warn(
         { epoch: to.epoch },
         "not following the refounded network: its operator refused it, or it lacks what was certified here; to follow it, remove the data directory",
       );
-      return isKept;
+      return hasStored;
     }
     keepHop(store.state, from, wire);
-    isKept = true;
+    hasStored = true;
   }
-  return isKept;
+  return hasStored;
 }
 
-/** This host continues in a group that split off. It must be started again on the same home. */
+/** This host continues in a group that split off. It must be restarted with the same home directory. */
 export class SplitReachedError extends Error {
   override readonly name = "SplitReachedError";
   readonly code = "SPLIT_REACHED";

@@ -1,3 +1,14 @@
+/**
+ * What a committee does besides ordering. Start with `epoch-end.ts`, a writer's tasks around an epoch change.
+ *
+ * `MembershipService` submits the administrators' changes, and `Joining` reports that a new writer is ready.
+ * `SnapshotService` does state transfer, and `RefoundingService` replaces a lost committee. `epoch-keys.ts`,
+ * `saved-shares.ts` and `key-erasure.ts` manage the key files of each epoch. `MessageRelay` gets the messages of
+ * shareholders ordered, for embargoes and threshold keys.
+ *
+ * `split/` lets a part of the committee continue as its own group. `time/` has Roughtime and the estimate of order time.
+ */
+
 export { ChangeDesk } from "./change-desk.ts";
 export { EpochEnd } from "./epoch-end.ts";
 export {

@@ -8,51 +8,51 @@ import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
 /** Interval at which a joining host checks whether it has everything that a writer needs, milliseconds. */
-const lookEveryMs = 1000;
+const pollEveryMs = 1000;
 
-interface JoiningParts {
+interface JoiningDeps {
   readonly network: Network;
   readonly nodeKey: LoadedKey;
   readonly role: Role;
   readonly heads: Heads;
-  /** Whether all content of the heights that this host keeps is here. */
+  /** Whether this host has all content of the heights that it retains. */
   readonly content: { readonly isWhole: boolean };
   readonly log: Log;
 }
 
 /** Reports that a joining host is ready, once it has everything that a writer needs. The writers order the report. */
 export class Joining implements Service {
-  readonly #parts: JoiningParts;
+  readonly #deps: JoiningDeps;
 
-  constructor(parts: JoiningParts) {
-    this.#parts = parts;
+  constructor(deps: JoiningDeps) {
+    this.#deps = deps;
   }
 
   start(signal: AbortSignal): void {
-    void every(lookEveryMs, signal, () => this.#look(signal));
+    void every(pollEveryMs, signal, () => this.#poll(signal));
   }
 
   /** Whether the administrators decided that this host joins, and its report is not ordered yet. */
   get #isAwaited(): boolean {
-    const { role, nodeKey } = this.#parts;
+    const { role, nodeKey } = this.#deps;
     const { planned, ready } = role.state.membership;
     const key = nodeKey.publicKey;
     return !ready.has(key) && planned.some(({ change }) => joinerOf(change)?.nodeKey === key);
   }
 
   /** Whether this host has a certified checkpoint, and all content of the heights that it keeps. */
-  get #hasAll(): boolean {
-    const { heads, content } = this.#parts;
+  get #isCaughtUp(): boolean {
+    const { heads, content } = this.#deps;
     return heads.newest !== undefined && content.isWhole;
   }
 
-  async #look(signal: AbortSignal): Promise<void> {
-    if (!this.#isAwaited || !this.#hasAll) return;
-    const { network, nodeKey, log } = this.#parts;
+  async #poll(signal: AbortSignal): Promise<void> {
+    if (!this.#isAwaited || !this.#isCaughtUp) return;
+    const { network, nodeKey, log } = this.#deps;
     const body = encodeReady(network, nodeKey.signer);
     const headers = { "content-type": "application/octet-stream" };
-    // Told to all writers, since some may lie or be away. One honest writer is enough to have it ordered.
-    const told = network.writers.map(({ http }) =>
+    // Sent to all writers, since some may be faulty or offline. One honest writer is enough to get it ordered.
+    const requests = network.writers.map(({ http }) =>
       askFields(`${http}/.smalti/v1/ready`, {
         method: "POST",
         headers,
@@ -61,8 +61,8 @@ export class Joining implements Service {
         signal,
       }),
     );
-    const done = await Promise.allSettled(told);
-    if (done.some(({ status }) => status === "fulfilled"))
+    const results = await Promise.allSettled(requests);
+    if (results.some(({ status }) => status === "fulfilled"))
       log.info({}, "this host has everything that a writer needs, and reported it to the writers");
   }
 }

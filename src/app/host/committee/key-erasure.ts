@@ -45,22 +45,24 @@ function allSharings({ role, store }: KeyOwner): readonly Sharings[] {
   return [...role.state.jointKeys.keys()].map((name) => sharingsOf(name, { get }));
 }
 
-/** Block keys of earlier epochs whose holders have yet to reshare to the present writers. Their epoch stays open. */
-function keptKeys(owner: KeyOwner, sharings: readonly Sharings[]): ReadonlySet<PublicKey> {
+/** Block keys of earlier epochs whose holders have yet to reshare to the current writers. Their epoch stays open. */
+function neededKeys(owner: KeyOwner, sharings: readonly Sharings[]): ReadonlySet<PublicKey> {
   const { network, role, store } = owner;
   // Version 1 reshares from a fallback only with the block key's signature. Later versions need just the saved share.
   const mayRevert =
     !hasRule("shareKeys", role.state) && role.state.tsMs <= network.startMs + revertMs;
-  const ofKeys = sharings.flatMap(({ current, fallbacks }) => {
+  const keySharings = sharings.flatMap(({ current, fallbacks }) => {
     if (current !== undefined && current.epoch !== network.epoch) return [current];
     return mayRevert ? fallbacks : [];
   });
-  const ofEmbargoes = [...role.state.embargoes].flatMap(([id, { epoch, phase }]) => {
+  const embargoSharings = [...role.state.embargoes].flatMap(([id, { epoch, phase }]) => {
     const isClosed = phase === "sealed" || phase === "due";
     const seal = isClosed && epoch < network.epoch && store.state.get(stateKeys.seal(id));
     return seal ? [{ epoch, holders: decodeSeal(seal).holders }] : [];
   });
-  const awaited = [...ofKeys, ...ofEmbargoes].filter((shares) => !isKeyLost(network, shares));
+  const awaited = [...keySharings, ...embargoSharings].filter(
+    (shares) => !isKeyLost(network, shares),
+  );
   return new Set(awaited.flatMap(({ holders }) => holders.keys));
 }
 
@@ -71,7 +73,7 @@ async function updateSavedShares(owner: KeyOwner, sharings: readonly Sharings[])
   const [saved, keys] = await Promise.all([savedShares(keysDirectory), blockKeysIn(keysDirectory)]);
   const all = sharings.flatMap(({ current, fallbacks }) => [current ?? [], fallbacks].flat());
   const needed = new Map(
-    all.filter((one) => one.epoch < epoch).map((one) => [sharingId(one), one]),
+    all.filter((sharing) => sharing.epoch < epoch).map((sharing) => [sharingId(sharing), sharing]),
   );
   for (const [id, sharing] of needed) {
     const holder = holderAmong(sharing.holders.keys, { keyWith: (key) => keys.get(key) });
@@ -79,7 +81,7 @@ async function updateSavedShares(owner: KeyOwner, sharings: readonly Sharings[])
     if (share !== undefined) await saveShare(keysDirectory, id, { ...share, group, epoch });
   }
   for (const [id, share] of saved) {
-    // A host that lost its data executes earlier epochs again, and does not know of the sharing there.
+    // A host that lost its data re-executes earlier epochs, in which it does not know of the sharing yet.
     const isKnown =
       share.group === group ? share.epoch <= epoch : groupsOf(network).has(share.group);
     if (isKnown && !needed.has(id)) await eraseShare(keysDirectory, id);
@@ -102,8 +104,8 @@ export function eraseUnneededKeys(
   const { keysDirectory, network, nodeKey } = owner;
   const erase = async (): ReturnType<typeof eraseUnneededKeys> => {
     const sharings = allSharings(owner);
-    const kept = keptKeys(owner, sharings);
-    // What allows the erasure must survive a crash.
+    const kept = neededKeys(owner, sharings);
+    // The state that allows the erasure must survive a crash.
     await owner.store.state.flushed();
     await eraseLeftovers(keysDirectory);
     await updateSavedShares(owner, sharings);

@@ -8,9 +8,9 @@ interface Shareholders {
 }
 
 /**
- * Whether a threshold key, or the key of an embargo, cannot reach the present writers: the network was refounded after
- * the shareholders' epoch, and too few of them are in the present committee. A writer that leaves in an ordinary epoch
- * change still reshares, so that alone loses no key.
+ * Whether a threshold key, or the key of an embargo, cannot be reshared to the current writers: the network was
+ * refounded after the shareholders' epoch, and too few of them are in the current committee. A writer that leaves in an
+ * ordinary epoch change still reshares, so that alone loses no key.
  */
 export function isKeyLost(network: Network, shareholders: Shareholders): boolean {
   const isRefounded = refoundingsOf(network).some(({ epoch }) => epoch > shareholders.epoch);
@@ -24,7 +24,7 @@ export function keepsTooFewHolders(
   committee: readonly { readonly nodeKey: PublicKey }[],
 ): boolean {
   // Block keys change with the epoch; node keys identify a writer across epochs.
-  const present = new Set(committee.map(({ nodeKey }) => nodeKey));
+  const members = new Set(committee.map(({ nodeKey }) => nodeKey));
   const shareholders = epochOf(network, epoch)?.writers ?? [];
-  return shareholders.filter(({ nodeKey }) => present.has(nodeKey)).length < holders.needs;
+  return shareholders.filter(({ nodeKey }) => members.has(nodeKey)).length < holders.needs;
 }

@@ -26,8 +26,8 @@ import {
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
-/** Interval at which hosts of a refounded network look for the committee that was declared lost, milliseconds. */
-const lookEveryMs = 10_000;
+/** Interval at which hosts of a refounded network poll the committee that was declared lost, milliseconds. */
+const pollEveryMs = 10_000;
 
 /** A refounding, and a checkpoint that contradicts it. */
 const contestShape: Shape<readonly [Uint8Array, string]> = (value, what) => {
@@ -38,7 +38,7 @@ const contestShape: Shape<readonly [Uint8Array, string]> = (value, what) => {
   ];
 };
 
-interface RefoundingParts {
+interface RefoundingDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly archive: Archive;
@@ -51,32 +51,32 @@ interface RefoundingParts {
 }
 
 /**
- * Takes the refounding of a network whose committee is lost, and stops the network if that committee turns out to be
+ * Accepts the refounding of a network whose committee is lost, and stops the network if that committee turns out to be
  * alive.
  */
 export class RefoundingDesk implements Service {
-  readonly #parts: RefoundingParts;
+  readonly #deps: RefoundingDeps;
 
-  constructor(parts: RefoundingParts) {
-    this.#parts = parts;
+  constructor(deps: RefoundingDeps) {
+    this.#deps = deps;
   }
 
   start(signal: AbortSignal): void {
-    const { network, store, writer, fatal } = this.#parts;
+    const { network, store, writer, fatal } = this.#deps;
     const document = network.parent?.at.refounded?.document;
     if (document === undefined || isDecided(store.state, document)) return;
-    // A host that stopped for this reason goes on looking, to tell hosts that return later.
+    // A host that stopped because of a contest keeps polling, to inform hosts that return later.
     if (writer === undefined && contestIn(store.state) === undefined) return;
-    const look = (): Promise<void> => this.#lookForTheLost(signal).catch(fatal);
-    void look().then(() => every(lookEveryMs, signal, look));
+    const poll = (): Promise<void> => this.#pollLostCommittee(signal).catch(fatal);
+    void poll().then(() => every(pollEveryMs, signal, poll));
   }
 
   /**
-   * Returns the newest checkpoint that is certified here and the last commit under it, from which the network can be
-   * refounded.
+   * Returns this host's newest certified checkpoint and the last commit that it covers. The network can be refounded
+   * from there.
    */
   base(): Uint8Array | undefined {
-    const { archive, heads, network } = this.#parts;
+    const { archive, heads, network } = this.#deps;
     const last = heads.newest && archive.lastCommit(heads.newest);
     if (last === undefined) return undefined;
     const { note, leafIndex, leaf, hashes } = last;
@@ -84,91 +84,99 @@ export class RefoundingDesk implements Service {
   }
 
   /**
-   * Takes the administrators' declaration that the committee is lost, and moves on to the refounded network. Refuses if
-   * this host has a later checkpoint of that committee; if it also still signs, it stops. Faults: of
-   * {@link readRefounding}, TOO_FEW_SIGNATURES, REFOUNDED_EARLIER.
+   * Accepts the administrators' declaration that the committee is lost, and advances to the refounded network. Refuses
+   * if this host has a later checkpoint of that committee; if it also still signs, it stops. Faults: those of {@link
+   * readRefounding}; TOO_FEW_SIGNATURES, REFOUNDED_EARLIER.
    */
   async take(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
-    const { network, verifier, heads, store, writer } = this.#parts;
-    const said = readRefounding({ network, verifier }, wire);
-    if (!said.ok) return this.#hasTaken(wire) ? ok({ epoch: network.epoch }) : said;
-    const next = said.value.network;
+    const { network, verifier, heads, store, writer } = this.#deps;
+    const refounding = readRefounding({ network, verifier }, wire);
+    if (!refounding.ok) return this.#isApplied(wire) ? ok({ epoch: network.epoch }) : refounding;
+    const next = refounding.value.network;
     if (next === undefined)
       return fail(
         "TOO_FEW_SIGNATURES",
-        `${said.value.signers.length} administrators have signed it`,
+        `${refounding.value.signers.length} administrators have signed it`,
       );
     const note = heads.newest?.note;
     if (note !== undefined && isAliveAfter(next, note, verifier)) {
       if (writer?.vitals.isSigning === true) this.#contest(next, note);
       return fail(
         "REFOUNDED_EARLIER",
-        `this host has what was certified after leaf ${next.parent?.at.size}; refound the network from here`,
+        `this host has a checkpoint that was certified after leaf ${next.parent?.at.size}; refound the network from this host`,
       );
     }
     keepHop(store.state, network, wire);
-    await this.#actOnKept();
+    await this.#applyStored();
     return ok({ epoch: next.epoch });
   }
 
-  /** Has the host act on what was just stored. Resolves once that is durable, and so may be acknowledged. */
-  #actOnKept(): Promise<void> {
-    const { store, moveOn } = this.#parts;
+  /**
+   * Makes the host reopen its epoch with what was just stored. Resolves once that is durable, and so may be
+   * acknowledged.
+   */
+  #applyStored(): Promise<void> {
+    const { store, moveOn } = this.#deps;
     setImmediate(moveOn);
     return store.state.flushed();
   }
 
   /** Whether this epoch began with the same refounding: administrators who sign together all send it. */
-  #hasTaken(wire: Uint8Array): boolean {
-    const { network, verifier } = this.#parts;
-    const before = epochOf(network, network.epoch - 1);
-    const said = before && readRefounding({ network: before, verifier }, wire);
+  #isApplied(wire: Uint8Array): boolean {
+    const { network, verifier } = this.#deps;
+    const previous = epochOf(network, network.epoch - 1);
+    const refounding = previous && readRefounding({ network: previous, verifier }, wire);
     return (
-      said?.ok === true && said.value.network?.configurationDigest === network.configurationDigest
+      refounding?.ok === true &&
+      refounding.value.network?.configurationDigest === network.configurationDigest
     );
   }
 
   /**
-   * Takes the proof that a committee declared lost is alive: the refounding, and a later checkpoint of that committee.
-   * Faults: of {@link hopTo}, MALFORMED_*, NOT_CONTESTED.
+   * Accepts the proof that a committee declared lost is alive: the refounding, and a later checkpoint of that
+   * committee. Faults: those of {@link hopTo}; MALFORMED_*, NOT_CONTESTED.
    */
   contest(wire: Uint8Array): Result<{ readonly epoch: number }> {
-    const { network, verifier } = this.#parts;
-    const shown = read(wire, contestShape, "contest");
-    if (!shown.ok) return shown;
-    const [document, note] = shown.value;
-    const anew = hopTo({ network, verifier }, document);
-    if (!anew.ok) return anew;
-    if (!isAliveAfter(anew.value, note, verifier))
+    const { network, verifier } = this.#deps;
+    const proof = read(wire, contestShape, "contest");
+    if (!proof.ok) return proof;
+    const [document, note] = proof.value;
+    const successor = hopTo({ network, verifier }, document);
+    if (!successor.ok) return successor;
+    if (!isAliveAfter(successor.value, note, verifier))
       return fail("NOT_CONTESTED", "the committee has certified nothing since");
-    if (this.#parts.writer !== undefined) this.#contest(anew.value, note);
+    if (this.#deps.writer !== undefined) this.#contest(successor.value, note);
     return ok({ epoch: network.epoch });
   }
 
   /**
-   * Asks the members of the committee that was declared lost for a later checkpoint. If one has it, neither side can be
-   * the network, and all of them are sent the proof: those that are behind could not tell by themselves.
+   * Requests a later checkpoint from the members of the committee that was declared lost. If one has it, neither side
+   * can be the network, and all of them are sent the proof: those that are behind could not detect the conflict
+   * themselves.
    */
-  async #lookForTheLost(signal: AbortSignal): Promise<void> {
-    const { network, verifier, store } = this.#parts;
-    const lostIn = network.parent?.network;
-    const [document] = lostIn === undefined ? [] : hopsIn(store.state, lostIn, lostIn.epoch);
-    const here = new Set(network.writers.map(({ http }) => http));
-    const lost = (lostIn?.writers ?? []).map(({ http }) => http).filter((http) => !here.has(http));
-    const asked = { timeoutMs: 3000, signal };
+  async #pollLostCommittee(signal: AbortSignal): Promise<void> {
+    const { network, verifier, store } = this.#deps;
+    const lostNetwork = network.parent?.network;
+    const [document] =
+      lostNetwork === undefined ? [] : hopsIn(store.state, lostNetwork, lostNetwork.epoch);
+    const currentUrls = new Set(network.writers.map(({ http }) => http));
+    const lostUrls = (lostNetwork?.writers ?? [])
+      .map(({ http }) => http)
+      .filter((http) => !currentUrls.has(http));
+    const options = { timeoutMs: 3000, signal };
     const notes = await Promise.all(
-      lost.map((http) =>
-        askBytes(`${http}/.smalti/checkpoint`, limits.noteBytesMax, asked).then(String, () => ""),
+      lostUrls.map((http) =>
+        askBytes(`${http}/.smalti/checkpoint`, limits.noteBytesMax, options).then(String, () => ""),
       ),
     );
-    const note = notes.find((one) => isAliveAfter(network, one, verifier));
+    const note = notes.find((candidate) => isAliveAfter(network, candidate, verifier));
     if (signal.aborted || note === undefined || document === undefined) return;
     const headers = { "content-type": "application/octet-stream" };
     const body = Buffer.from(encode([document, note]));
-    const told = lost.map((http) =>
-      askFields(`${http}/.smalti/v1/contest`, { method: "POST", headers, body, ...asked }),
+    const requests = lostUrls.map((http) =>
+      askFields(`${http}/.smalti/v1/contest`, { method: "POST", headers, body, ...options }),
     );
-    await Promise.allSettled(told);
+    await Promise.allSettled(requests);
     if (!signal.aborted) this.#contest(network, note);
   }
 
@@ -176,9 +184,9 @@ export class RefoundingDesk implements Service {
    * Stores the proof, with the administrators who signed, and makes the host serve without ordering. A refounding on
    * which the operator has decided does not stop the host again.
    */
-  #contest(anew: Network, note: string): void {
-    const { store, log, fatal, moveOn } = this.#parts;
-    const { refounded } = defined(anew.parent, "it follows the epoch that was lost").at;
+  #contest(successor: Network, note: string): void {
+    const { store, log, fatal, moveOn } = this.#deps;
+    const { refounded } = defined(successor.parent, "it follows the epoch that was lost").at;
     const { document, signers } = defined(refounded, "administrators founded it");
     const isKnown = contestIn(store.state)?.document === document;
     if (isKnown || isDecided(store.state, document)) return;
@@ -187,16 +195,16 @@ export class RefoundingDesk implements Service {
     void store.state.flushed().then(moveOn, fatal);
   }
 
-  /** Takes the operator's decision that this side is the network. Faults: NOT_CONTESTED. */
+  /** Applies the operator's decision that this side is the network. Faults: NOT_CONTESTED. */
   async resume(): Promise<Result<undefined>> {
-    const { store } = this.#parts;
+    const { store } = this.#deps;
     if (!decideContest(store.state)) return fail("NOT_CONTESTED", "this network is not contested");
-    await this.#actOnKept();
+    await this.#applyStored();
     return ok(undefined);
   }
 }
 
-/** What the operator of a contested network reads. */
+/** The explanation for the operator of a contested network. */
 export function whyContested(signers: readonly PublicKey[]): string {
   const names = signers.map((key) => key.slice(0, 16)).join(", ");
   return `this network was refounded while its committee was alive, by the administrators ${names}: both sides have stopped ordering; agree on one, remove the data directories of the other, then run: smalti epoch resume`;

@@ -23,7 +23,8 @@ const fileSchema = v.pipe(
   v.object({ version: v.literal(1), group: digest, epoch: count, index: count, share: digest }),
 );
 
-const fileOf = (directory: string, sharing: Digest): string => join(directory, `${sharing}.share`);
+const shareFile = (directory: string, sharing: Digest): string =>
+  join(directory, `${sharing}.share`);
 
 /** Reads all saved shares, by the id of their sharing. */
 export async function savedShares(directory: string): Promise<ReadonlyMap<Digest, SavedShare>> {
@@ -61,10 +62,10 @@ export async function saveShare(
 ): Promise<void> {
   const { group, epoch, place: index } = saved;
   const content = { version: 1, group, epoch, index, share: toHex(scalars.write(saved.share)) };
-  await replaceFile(fileOf(directory, sharing), `${JSON.stringify(content, null, 2)}\n`);
+  await replaceFile(shareFile(directory, sharing), `${JSON.stringify(content, null, 2)}\n`);
 }
 
-/** Erases a share that nobody needs any more. */
+/** Erases a share that is no longer needed. */
 export function eraseShare(directory: string, sharing: Digest): Promise<void> {
-  return eraseKeyFile(fileOf(directory, sharing));
+  return eraseKeyFile(shareFile(directory, sharing));
 }

@@ -7,7 +7,7 @@ import { encodeOffer } from "../../../core/proof/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
-import { type ContentFetcher, type Errands } from "../content/index.ts";
+import type { ContentFetcher, Errands } from "../content/index.ts";
 import type { ReaderRole, WriterRole } from "../loop/index.ts";
 import { bringLists, type Content } from "../retention/index.ts";
 import {
@@ -33,19 +33,19 @@ import {
 import type { Log } from "../telemetry/index.ts";
 
 /**
- * Interval at which a follower looks for a useful snapshot, and a writer checks whether it has everything,
- * milliseconds.
+ * Interval at which a follower polls for a useful state snapshot, and a writer checks whether its state transfer is
+ * complete, milliseconds.
  */
-const lookEveryMs = 2000;
+const pollEveryMs = 2000;
 /**
  * After an incomplete transfer, a follower executes batches for this long before it tries another snapshot,
  * milliseconds.
  */
-const restMs = 300_000;
-/** Interval at which a host asks for history that only a silent source may still have, milliseconds. */
-const askAgainMs = 300_000;
+const snapshotRetryMs = 300_000;
+/** Interval at which a host requests history that only an unresponsive source may still have, milliseconds. */
+const historyRetryMs = 300_000;
 
-interface SnapshotParts {
+interface SnapshotDeps {
   readonly network: Network;
   /** The same group in the newest epoch that this host knows. */
   readonly newest: Network;
@@ -68,34 +68,34 @@ interface SnapshotParts {
 }
 
 /**
- * Makes a snapshot of the replicated state when an epoch begins, and offers it to others. A host that is far behind
- * starts from such a snapshot, and then fetches the past that it did not execute.
+ * State transfer: creates a snapshot of the replicated state when an epoch begins, and offers it to other hosts. A host
+ * that is far behind starts from such a snapshot, and then fetches the history that it did not execute.
  */
 export class SnapshotDesk implements Service {
-  readonly #parts: SnapshotParts;
+  readonly #deps: SnapshotDeps;
   readonly #stop = new AbortController();
   readonly #past: PastFetcher;
   #fetcher: SnapshotFetcher | undefined;
   /**
-   * Adoption of the snapshot that was made here. It may remove pieces, so none are fetched meanwhile, and it does not
-   * start during a fetch.
+   * Adoption of the snapshot that this host created. It may remove pieces, so none are fetched meanwhile, and it does
+   * not start during a fetch.
    */
   #adopting: Promise<void> = Promise.resolve();
   #running: Promise<unknown> = Promise.resolve();
 
-  constructor(parts: SnapshotParts) {
-    this.#parts = parts;
-    const { store, newest: network, verifier, log, reader } = parts;
+  constructor(deps: SnapshotDeps) {
+    this.#deps = deps;
+    const { store, newest: network, verifier, log, reader } = deps;
     this.#past = new PastFetcher({ store, network, sources: this.#sources, verifier, log });
-    // Set before the first request for batches, because a host that takes a snapshot does not need them now.
-    if (reader !== undefined) reader.isPaused = this.#isFar(network.epoch);
+    // Set before the first request for batches, because a host that installs a snapshot does not need them now.
+    if (reader !== undefined) reader.isPaused = this.#isFarBehind(network.epoch);
   }
 
   start(): void {
-    const work = [this.#make(), this.#bringPast()];
-    if (this.#parts.reader !== undefined) work.push(this.#follow());
+    const work = [this.#createAndAdopt(), this.#backfill()];
+    if (this.#deps.reader !== undefined) work.push(this.#pollForSnapshot());
     this.#running = Promise.all(work).catch((error: unknown) => {
-      if (!this.#isStopped) this.#parts.fatal(error);
+      if (!this.#isStopped) this.#deps.fatal(error);
     });
   }
 
@@ -105,90 +105,93 @@ export class SnapshotDesk implements Service {
     await this.#running;
   }
 
-  readonly #sources = (): readonly string[] => this.#parts.sources;
+  readonly #sources = (): readonly string[] => this.#deps.sources;
 
   get #isStopped(): boolean {
     return this.#stop.signal.aborted;
   }
 
-  async #pause(ms = lookEveryMs): Promise<void> {
+  async #pause(ms = pollEveryMs): Promise<void> {
     await sleep(ms, undefined, { signal: this.#stop.signal, ref: false }).catch(() => undefined);
   }
 
-  // ── made and offered ──
+  // ── creating and offering a snapshot ──
 
-  async #make(): Promise<void> {
-    const { store, network, newest } = this.#parts;
-    if (!this.#isFar(newest.epoch)) await removeStrays(store);
+  async #createAndAdopt(): Promise<void> {
+    const { store, network, newest } = this.#deps;
+    if (!this.#isFarBehind(newest.epoch)) await removeStrays(store);
     const ended = store.takeEnded();
-    if (ended !== undefined) await this.#makeOf(ended);
+    if (ended !== undefined) await this.#create(ended);
     while (!this.#isStopped && madeSnapshot(store.state)?.epoch === network.epoch) {
       // Adoption would remove the pieces that are being fetched.
       if (this.#fetcher === undefined) this.#adopting = this.#adopt();
       await this.#adopting;
-      this.#sayTransferred();
+      this.#reportTransferred();
       await this.#pause();
     }
   }
 
   /**
-   * Makes the snapshot of the state at the end of an epoch. A host that has no room for it goes on ordering: others
-   * have one too.
+   * Creates the snapshot of the state at the end of an epoch. A host without disk space for it keeps ordering, because
+   * other hosts have the snapshot too.
    */
-  async #makeOf(ended: Parameters<typeof makeSnapshot>[0]): Promise<void> {
-    const { store, log } = this.#parts;
-    const by = { isStopped: () => this.#isStopped, pause: () => setImmediate() };
+  async #create(ended: Parameters<typeof makeSnapshot>[0]): Promise<void> {
+    const { store, log } = this.#deps;
+    const options = { isStopped: () => this.#isStopped, pause: () => setImmediate() };
     try {
-      const made = await makeSnapshot(ended, store, by).finally(() => ended.entries.close());
-      if (made !== undefined) log.info({ epoch: made.epoch }, "made a snapshot of the state");
+      const snapshot = await makeSnapshot(ended, store, options).finally(() =>
+        ended.entries.close(),
+      );
+      if (snapshot !== undefined)
+        log.info({ epoch: snapshot.epoch }, "made a snapshot of the state");
     } catch (error) {
       log.error({ reason: String(error) }, "cannot make a snapshot of the state");
       await removeStrays(store);
     }
   }
 
-  /** Reports in the order that this host needs nothing more of earlier epochs. */
-  #sayTransferred(): void {
-    const { content, store, network, nodeKey, registers, writer } = this.#parts;
-    const made = madeSnapshot(store.state);
-    const self = network.writers.find((one) => one.nodeKey === nodeKey.publicKey);
-    if (writer === undefined || made === undefined || self === undefined) return;
+  /** Orders the message that this host needs nothing more from earlier epochs. */
+  #reportTransferred(): void {
+    const { content, store, network, nodeKey, registers, writer } = this.#deps;
+    const snapshot = madeSnapshot(store.state);
+    const self = network.writers.find((member) => member.nodeKey === nodeKey.publicKey);
+    if (writer === undefined || snapshot === undefined || self === undefined) return;
     if (!content.isWhole || !registers.isWhole) return;
     if (writer.state.membership.transferred.has(self.index)) return;
-    writer.order(messageKinds.transferred, encodeTransferred(made.epoch, made));
+    writer.order(messageKinds.transferred, encodeTransferred(snapshot.epoch, snapshot));
   }
 
   /**
-   * Replaces the snapshot of the epoch before by the one made here, once a quorum has named it. History that only led
-   * there is dropped if the settings say so. The name must be certified: a refounded network continues from its last
-   * checkpoint, and needs what was stored there.
+   * Replaces the previous epoch's snapshot by the one that this host created, once a quorum has named its digest. The
+   * history before it is dropped if the configuration says so. The digest must be certified: a refounded network
+   * continues from its last checkpoint, and needs what was stored there.
    */
   async #adopt(): Promise<void> {
-    const { store, log, config, network, heads } = this.#parts;
-    const made = madeSnapshot(store.state);
+    const { store, log, config, network, heads } = this.#deps;
+    const snapshot = madeSnapshot(store.state);
     const size = heads.newest?.due.size ?? 0;
-    const named = made && certifiedName(store.state, { epoch: made.epoch, size });
-    if (made === undefined || named === undefined) return;
-    if (named.digest !== made.digest)
+    const certified = snapshot && certifiedName(store.state, { epoch: snapshot.epoch, size });
+    if (snapshot === undefined || certified === undefined) return;
+    if (certified.digest !== snapshot.digest)
       log.error(
-        { epoch: made.epoch },
+        { epoch: snapshot.epoch },
         "the state of this host differs from that of a quorum; check it with: smalti fsck",
       );
-    await keepSnapshot(store, named.digest === made.digest ? made : undefined);
-    const at = epochOf(network, made.epoch)?.parent?.at;
-    if (config.retain.history === "epoch" && at !== undefined)
-      await store.forget({ commit: at.commit.index, epoch: made.epoch });
+    await keepSnapshot(store, certified.digest === snapshot.digest ? snapshot : undefined);
+    const start = epochOf(network, snapshot.epoch)?.parent?.at;
+    if (config.retain.history === "epoch" && start !== undefined)
+      await store.forget({ commit: start.commit.index, epoch: snapshot.epoch });
   }
 
   /** Returns the proof that the stored snapshot belongs to the network; `undefined` if there is none. */
   offer(): Uint8Array | undefined {
-    const { store, heads, archive, network } = this.#parts;
+    const { store, heads, archive, network } = this.#deps;
     const head = heads.newest;
-    const here = snapshotHere(store.state);
-    if (here === undefined || head === undefined) return undefined;
-    const named = certifiedName(store.state, { epoch: here.epoch, size: head.due.size });
-    if (named === undefined) return undefined;
-    const { leaf: leafIndex } = named;
+    const stored = snapshotHere(store.state);
+    if (stored === undefined || head === undefined) return undefined;
+    const certified = certifiedName(store.state, { epoch: stored.epoch, size: head.due.size });
+    if (certified === undefined) return undefined;
+    const { leaf: leafIndex } = certified;
     const leaf = archive.leaf(leafIndex);
     if (leaf === undefined) return undefined;
     const hashes = inclusionProof(leafIndex, head.due.size, archive.hashes);
@@ -197,11 +200,13 @@ export class SnapshotDesk implements Service {
 
   /** Returns a piece of a snapshot, or its list of pieces. Faults: NOT_FOUND. */
   async piece(digest: Digest, bytes: number): Promise<Result<Uint8Array>> {
-    const piece = await this.#parts.store.snapshots.read({ digest, bytes });
-    return piece === undefined ? fail("NOT_FOUND", "no such piece is here") : ok(piece);
+    const piece = await this.#deps.store.snapshots.read({ digest, bytes });
+    return piece === undefined
+      ? fail("NOT_FOUND", "this host has no such snapshot piece")
+      : ok(piece);
   }
 
-  // ── taken ──
+  // ── fetching a snapshot ──
 
   /** Progress of fetching the snapshot from which this host will start. */
   get progress(): TransferProgress | undefined {
@@ -209,28 +214,28 @@ export class SnapshotDesk implements Service {
   }
 
   /**
-   * Whether a follower should take a snapshot to get to the beginning of an epoch: it is more than `replay_max` batches
-   * away, or the batches are no longer available.
+   * Whether a follower should use a snapshot to reach the beginning of an epoch: it is more than `replay_max` batches
+   * behind, or the batches are no longer available.
    */
-  #isFar(epoch: number): boolean {
-    const { reader } = this.#parts;
-    const at = epochOf(this.#parts.newest, epoch)?.parent?.at.commit.index;
-    if (reader === undefined || at === undefined) return false;
-    const { replay_max: most } = this.#parts.config.sync;
-    return at > reader.lastCommit + (reader.isHistoryGone ? 0 : most);
+  #isFarBehind(epoch: number): boolean {
+    const { reader } = this.#deps;
+    const startCommit = epochOf(this.#deps.newest, epoch)?.parent?.at.commit.index;
+    if (reader === undefined || startCommit === undefined) return false;
+    const { replay_max: replayMax } = this.#deps.config.sync;
+    return startCommit > reader.lastCommit + (reader.isHistoryGone ? 0 : replayMax);
   }
 
-  async #follow(): Promise<void> {
-    const { reader } = this.#parts;
-    let restsUntil = 0;
+  async #pollForSnapshot(): Promise<void> {
+    const { reader } = this.#deps;
+    let retryAtMs = 0;
     while (!this.#isStopped && reader !== undefined && reader.upgradeRequired === undefined) {
-      // Without the history, a snapshot is the only way.
-      const isDue = performance.now() >= restsUntil || reader.isHistoryGone;
-      const offer = isDue ? await this.#offered() : undefined;
+      // Without the history, only a snapshot helps.
+      const isDue = performance.now() >= retryAtMs || reader.isHistoryGone;
+      const offer = isDue ? await this.#findOffer() : undefined;
       if (offer !== undefined) {
         reader.isPaused = true;
-        if (await this.#take(offer)) return;
-        restsUntil = performance.now() + restMs;
+        if (await this.#fetchSnapshot(offer)) return;
+        retryAtMs = performance.now() + snapshotRetryMs;
       }
       reader.isPaused = false;
       await this.#pause();
@@ -238,24 +243,24 @@ export class SnapshotDesk implements Service {
   }
 
   /** Returns an offered snapshot that is far ahead of this host. */
-  async #offered(): Promise<NamedSnapshot | undefined> {
-    const { newest, verifier } = this.#parts;
-    if (!this.#isFar(newest.epoch)) return undefined;
+  async #findOffer(): Promise<NamedSnapshot | undefined> {
+    const { newest, verifier } = this.#deps;
+    if (!this.#isFarBehind(newest.epoch)) return undefined;
     const offer = await newestOffer(this.#sources(), { network: newest, verifier });
-    const isOfUse = offer !== undefined && this.#isFar(offer.epoch) && !this.#isStopped;
-    return isOfUse ? offer : undefined;
+    const isUseful = offer !== undefined && this.#isFarBehind(offer.epoch) && !this.#isStopped;
+    return isUseful ? offer : undefined;
   }
 
-  async #take(offer: NamedSnapshot): Promise<boolean> {
-    const { store, log, moveOn, reader } = this.#parts;
+  async #fetchSnapshot(offer: NamedSnapshot): Promise<boolean> {
+    const { store, log, moveOn, reader } = this.#deps;
     const { signal } = this.#stop;
     log.info({ epoch: offer.epoch }, "far behind: fetching a snapshot of the state");
-    const by = { servers: this.#sources, files: store.snapshots, signal };
-    this.#fetcher = new SnapshotFetcher(offer, by);
+    const options = { servers: this.#sources, files: store.snapshots, signal };
+    this.#fetcher = new SnapshotFetcher(offer, options);
     await this.#adopting;
-    const isWhole = await this.#fetcher
+    const isComplete = await this.#fetcher
       .run()
-      .then((isThere) => isThere && scheduleInstall(store, offer))
+      .then((isFetched) => isFetched && scheduleInstall(store, offer))
       .catch((error: unknown) => {
         log.error({ reason: String(error) }, "cannot store the snapshot");
         return false;
@@ -263,44 +268,44 @@ export class SnapshotDesk implements Service {
     if (this.#isStopped) return false;
     this.#fetcher = undefined;
     const list = await listOf(store.snapshots, offer);
-    if (isWhole) moveOn();
+    if (isComplete) moveOn();
     else if (!list.ok && list.error.code === "UPGRADE_REQUIRED") reader?.requireUpgrade(list.error);
     else log.warn({}, "the rest of the snapshot is not available; executing batches instead");
-    return isWhole;
+    return isComplete;
   }
 
   /** Fetches what this host would have if it had executed everything from the beginning. */
-  async #bringPast(): Promise<void> {
-    const { content, errands, fetcher, store, log } = this.#parts;
+  async #backfill(): Promise<void> {
+    const { content, errands, fetcher, store, log } = this.#deps;
     const stored = store.state.get(stateKeys.begun);
     if (stored === undefined && store.past.until === undefined) return;
-    const begun = stored === undefined ? 0 : readBigEndian(stored);
+    const startHeight = stored === undefined ? 0 : readBigEndian(stored);
     await errands.run("fetch the past", async () => {
-      // The newest content comes first. Everything after it arrives by itself.
-      while (content.height < begun && !this.#isStopped) await this.#pause();
+      // The newest content comes first. Later heights arrive through normal replication.
+      while (content.height < startHeight && !this.#isStopped) await this.#pause();
       for (let isDone = false; !isDone; ) {
-        isDone = await this.#bringHistory();
+        isDone = await this.#fetchHistory();
         await content.bringKept();
         if (this.#isStopped || fetcher.isStopped) return;
         store.state.write([[stateKeys.begun, undefined]]);
         store.past.isResting = !isDone;
-        if (!isDone) await this.#pause(askAgainMs);
+        if (!isDone) await this.#pause(historyRetryMs);
       }
-      log.info({ height: begun }, "everything that is kept of the past is here");
+      log.info({ height: startHeight }, "everything that is kept of the past is here");
     });
   }
 
-  /** Fetches the history that is kept. Returns false if a source that gives no answer may have more of it. */
-  async #bringHistory(): Promise<boolean> {
-    const { archive, config, fetcher, network, store, verifier } = this.#parts;
+  /** Fetches the retained history. Returns false if an unresponsive source may have more of it. */
+  async #fetchHistory(): Promise<boolean> {
+    const { archive, config, fetcher, network, store, verifier } = this.#deps;
     if (config.retain.history !== "all") {
       store.past.complete();
       return true;
     }
     const isDone = await this.#past.run();
-    // The log had that size when the present epoch began.
-    const by = { archive, fetcher, blobs: store.blobs };
-    await bringLists(by, network.parent?.at.size ?? 0, verifier);
+    // The transparency log had this size when the current epoch began.
+    const options = { archive, fetcher, blobs: store.blobs };
+    await bringLists(options, network.parent?.at.size ?? 0, verifier);
     return isDone;
   }
 }

@@ -15,12 +15,12 @@ import type { Errands } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
-type Unsealed = Omit<Extract<MirrorEvent, { type: "unsealed" }>, "type">;
+type EndedEmbargo = Omit<Extract<MirrorEvent, { type: "unsealed" }>, "type">;
 
-/** Small contents that are stored together, and their bytes. */
+/** Limits on a batch of small blobs that is stored with one write. */
 const batchMax = { contents: 1024, bytes: 4 * 1024 * 1024 };
 
-interface UnsealerParts {
+interface DecryptorDeps {
   readonly blobs: BlobStore;
   readonly state: Pick<StateStore, "get">;
   readonly archive: Pick<Archive, "directories">;
@@ -28,111 +28,114 @@ interface UnsealerParts {
   readonly log: Log;
 }
 
-/** Decrypts the content of embargoes that have ended, so that no byte of it crosses the network again. */
+/** Decrypts the content of ended embargoes from the local ciphertext, so that none of it crosses the network again. */
 export class Unsealer {
-  readonly #of: UnsealerParts;
+  readonly #deps: DecryptorDeps;
   /**
-   * Released updates whose content is being decrypted. Bound: one per released update whose content is being decrypted,
-   * `embargoesMax` × 4; removed afterwards.
+   * Released update → its decryption in progress. Bound: `embargoesMax` × 4; an entry is removed when its decryption
+   * ends.
    */
   readonly #running = new Map<Digest, Promise<void>>();
-  #last: Promise<void> = Promise.resolve();
+  #queue: Promise<void> = Promise.resolve();
 
-  constructor(of: UnsealerParts) {
-    this.#of = of;
+  constructor(deps: DecryptorDeps) {
+    this.#deps = deps;
   }
 
-  /** Resolves once the content of an update is decrypted; at once if no embargo released it. */
+  /** Resolves once the content of an update is decrypted, and at once if no embargo released the update. */
   contentOf(update: Digest): Promise<void> {
     return this.#running.get(update) ?? Promise.resolve();
   }
 
-  /** After a restart, decrypts what ended embargoes still have to release. */
+  /** After a restart, decrypts the embargoes that have ended but whose updates are not all published yet. */
   resume({ embargoes, trees }: Pick<MirrorState, "embargoes" | "trees">): void {
     for (const [id, { phase, tree }] of embargoes) {
-      const stored = phase === "open" ? this.#of.state.get(stateKeys.seal(id)) : undefined;
+      const stored = phase === "open" ? this.#deps.state.get(stateKeys.seal(id)) : undefined;
       const { key, body } = stored === undefined ? {} : decodeSeal(stored);
       if (key === undefined || body === undefined) continue;
       this.open({ tree, trees, key: contentKeyOf(key), updates: openedUpdateIds(key, body) });
     }
   }
 
-  /** Decrypts the content of a sealed tree, if all of it is here. Whatever is not is fetched from others. */
-  open(unsealed: Unsealed): void {
-    const { errands, log } = this.#of;
-    const { tree, updates } = unsealed;
-    const open = async (): Promise<void> => {
+  /**
+   * Decrypts a sealed tree if all its ciphertext is stored locally. Otherwise the plaintext is fetched from other
+   * hosts.
+   */
+  open(embargo: EndedEmbargo): void {
+    const { errands, log } = this.#deps;
+    const { tree, updates } = embargo;
+    const decrypt = async (): Promise<void> => {
       try {
-        const bytes = await this.#open(unsealed);
-        log.info({ tree, bytes }, "an embargo has ended; its content is here");
+        const bytes = await this.#decrypt(embargo);
+        log.info({ tree, bytes }, "an embargo has ended; its content is decrypted");
       } catch (error) {
-        // A storage error is no matter of this embargo.
-        if (!isOfContent(error)) throw error;
+        // Only errors in the embargo's content are handled here; a storage error propagates.
+        if (!isContentError(error)) throw error;
         log.warn({ tree, reason: String(error) }, "cannot decrypt an embargo");
       }
     };
-    this.#last = this.#last
-      .then(() => errands.run("decrypt an embargo", open))
+    this.#queue = this.#queue
+      .then(() => errands.run("decrypt an embargo", decrypt))
       .finally(() => {
         for (const update of updates) this.#running.delete(update);
       });
-    for (const update of updates) this.#running.set(update, this.#last);
+    for (const update of updates) this.#running.set(update, this.#queue);
   }
 
-  async #open({ tree, trees, key }: Unsealed): Promise<number> {
-    const reader = new SealedReader(key, this.#parts(tree, trees));
+  async #decrypt({ tree, trees, key }: EndedEmbargo): Promise<number> {
+    const reader = new SealedReader(key, this.#ciphertext(tree, trees));
     try {
-      return await this.#store(reader);
+      return await this.#storeBlobs(reader);
     } finally {
       await reader.close();
     }
   }
 
-  async #store(reader: SealedReader): Promise<number> {
-    const { blobs } = this.#of;
+  async #storeBlobs(reader: SealedReader): Promise<number> {
+    const { blobs } = this.#deps;
     let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
-    let [waiting, all] = [0, 0];
+    let [batchBytes, totalBytes] = [0, 0];
     for await (const { digest, size } of reader.contents(limits.changesMax + 2)) {
-      all += size;
+      totalBytes += size;
       if (size > limits.packedBlobBytesMax) {
-        await this.#large(reader, { digest, size });
+        await this.#storeLarge(reader, { digest, size });
         continue;
       }
       batch.push({ digest, bytes: await reader.whole(size) });
-      waiting += size;
-      if (waiting < batchMax.bytes && batch.length < batchMax.contents) continue;
+      batchBytes += size;
+      if (batchBytes < batchMax.bytes && batch.length < batchMax.contents) continue;
       await blobs.putSmall(batch);
-      [batch, waiting] = [[], 0];
+      [batch, batchBytes] = [[], 0];
     }
     await blobs.putSmall(batch);
-    return all;
+    return totalBytes;
   }
 
-  async #large(reader: SealedReader, { digest, size }: Content): Promise<void> {
-    const { blobs } = this.#of;
+  async #storeLarge(reader: SealedReader, { digest, size }: Content): Promise<void> {
+    const { blobs } = this.#deps;
     const content = reader.next(size);
     if (!blobs.has(digest))
       await blobs.putLarge({ digest, size, offset: 0, by: "embargo" }, content);
-    // Whatever the store did not take must still be read.
+    // The blob is already stored, but the reader must still advance past it.
     else for await (const _ of content);
   }
 
-  async *#parts(tree: string, trees: Digest | undefined): AsyncGenerator<Uint8Array> {
-    const { directories } = this.#of.archive;
+  async *#ciphertext(tree: string, trees: Digest | undefined): AsyncGenerator<Uint8Array> {
+    const { directories } = this.#deps.archive;
     const root = lookup(directories, trees, [tree]);
     if (root?.kind !== "directory") return;
     const seen = new Set<Digest>();
     for (const { leaf } of leavesOf(directories, root.root)) {
       if (leaf.kind !== "file") continue;
-      // Encrypted bytes never repeat. A file that is named a million times would keep this host busy for days.
+      // Ciphertext never repeats. A file that is listed a million times would keep this host busy for days.
       if (seen.has(leaf.digest))
         throw new CodedError("MALFORMED_EMBARGO", "the publisher sealed one file several times");
       seen.add(leaf.digest);
-      yield* this.#of.blobs.lend(leaf.digest, { start: 0, end: leaf.size });
+      yield* this.#deps.blobs.lend(leaf.digest, { start: 0, end: leaf.size });
     }
   }
 }
 
-function isOfContent(error: unknown): boolean {
+function isContentError(error: unknown): boolean {
   return error instanceof BlobError || (error as { code?: unknown }).code === "MALFORMED_EMBARGO";
 }

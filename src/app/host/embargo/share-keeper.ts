@@ -34,12 +34,12 @@ import type { Log } from "../telemetry/index.ts";
 import { isReleaseReady, isSameForReleases } from "./release-retry.ts";
 import { shareChannel } from "./share-service.ts";
 
-/** Interval at which a word is said again until it is ordered, and longest pause, milliseconds. */
-const [againMs, longestMs] = [2000, 60_000];
-/** Words that are remembered for that long. */
-const saidMax = 1024;
+/** Interval at which a message is resubmitted until it is ordered, and the longest polling interval; milliseconds. */
+const [resubmitMs, pollMaxMs] = [2000, 60_000];
+/** Messages that are remembered for `resubmitMs`. */
+const recentMax = 1024;
 
-interface KeeperParts {
+interface ShareKeeperDeps {
   readonly network: Network;
   /** The same group in the newest epoch that this host knows. */
   readonly newest: Network;
@@ -53,24 +53,25 @@ interface KeeperParts {
 }
 
 /**
- * Keeps this host's shares in the keys of embargoes: deals them to the writers of the next epoch, and shows them once the
- * order's time has come. A host that left the committee still does so, through its successors.
+ * Manages this host's shares of embargo keys (PVSS). It reshares them to the writers of each new epoch, and reveals
+ * them once order time reaches the end of the embargo. A host that has left the committee still does both, and forwards
+ * its messages to the current writers.
  */
 export class ShareKeeper implements Service {
-  readonly #of: KeeperParts;
+  readonly #deps: ShareKeeperDeps;
   readonly #clock: OrderClock;
-  readonly #said = new RecentActions(againMs, saidMax);
+  readonly #recent = new RecentActions(resubmitMs, recentMax);
   readonly #relay: MessageRelay;
   /** The state in which this host last ordered a batch for a release. */
   #retriedIn: MirrorState | undefined;
-  /** Whether the last look found a word that is not ordered yet. */
-  #hasToSay = false;
+  /** Whether the last poll found a message that is not ordered yet. */
+  #hasPendingMessage = false;
   readonly #registry = new RegistryWait();
 
-  constructor(of: KeeperParts) {
-    this.#of = of;
-    this.#relay = new MessageRelay(of, shareChannel);
-    this.#clock = new OrderClock(of.role.state.tsMs);
+  constructor(deps: ShareKeeperDeps) {
+    this.#deps = deps;
+    this.#relay = new MessageRelay(deps, shareChannel);
+    this.#clock = new OrderClock(deps.role.state.tsMs);
   }
 
   start(signal: AbortSignal): void {
@@ -78,45 +79,46 @@ export class ShareKeeper implements Service {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { news, role } = this.#of;
+    const { news, role } = this.#deps;
     while (!signal.aborted && !news.isClosed) {
       const { embargoes, jointKeys, shareKeys } = role.state;
-      await this.#look(signal);
-      const isNews = (): boolean => {
-        // The clock must see when the order goes on.
+      await this.#poll(signal);
+      const hasChanged = (): boolean => {
+        // The clock must observe each advance of order time.
         this.#clock.read(role.state.tsMs);
         const { state } = role;
         const areKeysSame = state.jointKeys === jointKeys && state.shareKeys === shareKeys;
         return !areKeysSame || state.embargoes !== embargoes;
       };
-      await news.until(isNews, { ms: this.#pauseMs(), signal });
+      await news.until(hasChanged, { ms: this.#pollDelayMs(), signal });
     }
   }
 
-  /** Time until something is due. */
-  #pauseMs(): number {
-    const { embargoes, policy, tsMs } = this.#of.role.state;
+  /** Returns the delay until the next poll, milliseconds. */
+  #pollDelayMs(): number {
+    const { embargoes, policy, tsMs } = this.#deps.role.state;
     const nowMs = this.#clock.read(tsMs);
-    const pauses = [...embargoes.values()].map((embargo) => {
-      if (embargo.phase === "open") return againMs / 2;
-      // Without the right, its time does not count. When the right returns, the embargo changes.
+    const delays = [...embargoes.values()].map((embargo) => {
+      if (embargo.phase === "open") return resubmitMs / 2;
+      // An embargo does not end while its publisher lacks the right to the tree. Restoring the right changes the
+      // embargo, which wakes this loop.
       const isClosed = embargo.phase === "sealed" && mayWrite(policy, embargo, tsMs);
-      return isClosed ? Math.max(againMs / 10, embargo.untilMs - nowMs) : longestMs;
+      return isClosed ? Math.max(resubmitMs / 10, embargo.untilMs - nowMs) : pollMaxMs;
     });
-    return Math.min(this.#hasToSay ? againMs / 2 : longestMs, ...pauses);
+    return Math.min(this.#hasPendingMessage ? resubmitMs / 2 : pollMaxMs, ...delays);
   }
 
-  async #look(signal: AbortSignal): Promise<void> {
-    const { network, newest, role, log } = this.#of;
-    // What an earlier epoch left open was settled in a later one.
+  async #poll(signal: AbortSignal): Promise<void> {
+    const { network, newest, role, log } = this.#deps;
+    // Anything left open in an earlier epoch was settled in a later one.
     if (network !== newest) return;
-    this.#hasToSay = false;
+    this.#hasPendingMessage = false;
     this.#orderBatchIfDue();
     for (const [id, embargo] of role.state.embargoes) {
-      await this.#lookAt([id, embargo], signal).catch((error: unknown) =>
+      await this.#pollEmbargo([id, embargo], signal).catch((error: unknown) =>
         log.error(
           { embargo: id, reason: String(error) },
-          "cannot say what is due about an embargo",
+          "cannot submit this host's share messages for an embargo",
         ),
       );
     }
@@ -130,12 +132,14 @@ export class ShareKeeper implements Service {
 
   /** Announces the keys to which this writer's shares are encrypted, once for each block key. */
   async #announceKeys(): Promise<void> {
-    const { network, role, nodeKey, keysDirectory } = this.#of;
-    const blockKey = network.writers.find((one) => one.nodeKey === nodeKey.publicKey)?.blockKey;
+    const { network, role, nodeKey, keysDirectory } = this.#deps;
+    const blockKey = network.writers.find(
+      (writer) => writer.nodeKey === nodeKey.publicKey,
+    )?.blockKey;
     if (blockKey === undefined || !hasRule("shareKeys", role.state)) return;
     if (role.state.shareKeys.has(blockKey)) return;
-    this.#hasToSay = true;
-    if (this.#said.begin("announce") !== "new") return;
+    this.#hasPendingMessage = true;
+    if (this.#recent.begin("announce") !== "new") return;
     const key = await blockKeyAmong(keysDirectory, [blockKey]);
     if (key !== undefined)
       this.#relay.submitLocally(
@@ -147,57 +151,63 @@ export class ShareKeeper implements Service {
 
   /** Erases old keys and saved shares that a resharing no longer needs, also after this host has left the committee. */
   async #eraseIfDue(): Promise<void> {
-    const { network, nodeKey } = this.#of;
+    const { network, nodeKey } = this.#deps;
     const isMember = ({ writers }: Network): boolean =>
-      writers.some((one) => one.nodeKey === nodeKey.publicKey);
+      writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
     // The previous committee is needed until this one has certified a checkpoint.
-    if (isMember(network) && !hasCertified(network, this.#of.heads)) return;
+    if (isMember(network) && !hasCertified(network, this.#deps.heads)) return;
     if (!lineageOf(network).some(isMember)) return;
-    await eraseUnneededKeys(this.#of);
+    await eraseUnneededKeys(this.#deps);
   }
 
-  async #lookAt([id, embargo]: readonly [Digest, Embargo], signal: AbortSignal): Promise<void> {
-    const { network, keysDirectory, store } = this.#of;
+  async #pollEmbargo(
+    [id, embargo]: readonly [Digest, Embargo],
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { network, keysDirectory, store } = this.#deps;
     const { phase, epoch, about } = embargo;
     if (phase !== "sealed" && phase !== "due") return;
     const stored = store.state.get(stateKeys.seal(id));
     const seal = stored && decodeSeal(stored);
     const key = seal && (await blockKeyAmong(keysDirectory, seal.holders.keys));
     if (seal === undefined || key === undefined) return;
-    const number = 1 + seal.holders.keys.indexOf(key.publicKey);
-    const share = seal.shares[number - 1];
+    const shareIndex = 1 + seal.holders.keys.indexOf(key.publicKey);
+    const share = seal.shares[shareIndex - 1];
     // Execution ignores a convicted shareholder, however often it submits.
-    if (share === undefined || seal.liars.has(number) || !hasShare(seal, number)) return;
+    if (share === undefined || seal.liars.has(shareIndex) || !hasShare(seal, shareIndex)) return;
     const hasShareKey = seal.recipients !== undefined;
-    const own = { group: network.group, about, epoch, number, share, hasShareKey };
-    if (phase === "due" && !seal.shown.has(number))
-      await this.#say(`show ${id} ${epoch}`, () => signShown(own, key, randomBytes), signal);
-    const successors = this.#successors(embargo);
-    if (!successors || resharedIn(seal, network.epoch, successors.recipients).has(number)) return;
-    const name = `deal ${id} ${network.epoch} ${successors.recipients}`;
-    await this.#say(name, () => signDealt(own, key, successors), signal);
+    const ownShare = { group: network.group, about, epoch, number: shareIndex, share, hasShareKey };
+    if (phase === "due" && !seal.shown.has(shareIndex))
+      await this.#send(`show ${id} ${epoch}`, () => signShown(ownShare, key, randomBytes), signal);
+    const target = this.#resharingTarget(embargo);
+    if (!target || resharedIn(seal, network.epoch, target.recipients).has(shareIndex)) return;
+    const name = `deal ${id} ${network.epoch} ${target.recipients}`;
+    await this.#send(name, () => signDealt(ownShare, key, target), signal);
   }
 
-  /** To whom shares are reshared; `undefined` if the present writers have them, or must announce keys first. */
-  #successors({ epoch }: Embargo): Parameters<typeof signDealt>[2] | undefined {
-    const { state } = this.#of.role;
-    const { configuration } = this.#of.network;
+  /**
+   * The recipients of a resharing; `undefined` if the current writers have the shares already, or must announce their
+   * share keys first.
+   */
+  #resharingTarget({ epoch }: Embargo): Parameters<typeof signDealt>[2] | undefined {
+    const { state } = this.#deps.role;
+    const { configuration } = this.#deps.network;
     if (epoch === configuration.epoch) return undefined;
     if (!hasRule("shareKeys", state)) return { to: configuration, random: randomBytes };
     const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "embargo");
     const isWaiting = this.#registry.isWaiting({ state, configuration }, performance.now());
-    this.#hasToSay ||= isWaiting;
+    this.#hasPendingMessage ||= isWaiting;
     return recipients && !isWaiting
       ? { to: configuration, recipients, random: randomBytes }
       : undefined;
   }
 
   /**
-   * Orders a message if an embargo needs only another batch: the order's clock stands still in an idle network, and a
-   * release that found no capacity in its batch waits for the next one. A release that is stuck gets one attempt.
+   * Orders a message if an embargo needs only another batch: order time stands still in an idle network, and a release
+   * that found no capacity in its batch waits for the next one. A release that is stuck gets one attempt.
    */
   #orderBatchIfDue(): void {
-    const { network, role } = this.#of;
+    const { network, role } = this.#deps;
     const { state } = role;
     const nowMs = this.#clock.read(state.tsMs);
     const embargoes = [...state.embargoes.values()];
@@ -212,14 +222,14 @@ export class ShareKeeper implements Service {
       (this.#retriedIn === undefined || !isSameForReleases(this.#retriedIn, state));
     if (!hasExpired && !needsRetry) return;
     const name = `time ${embargoes.filter(({ untilMs }) => untilMs <= nowMs).length}`;
-    if (this.#said.begin(name) !== "new") return;
+    if (this.#recent.begin(name) !== "new") return;
     if (this.#relay.submitLocally("time", messageKinds.timeUp, encodeTimeUp(network.epoch)))
       this.#retriedIn = state;
   }
 
-  /** Has a word ordered, by this writer or by others. */
-  async #say(what: string, word: () => Uint8Array, signal: AbortSignal): Promise<void> {
-    this.#hasToSay = true;
-    if (this.#said.begin(what) === "new") await this.#relay.submit(what, word(), signal);
+  /** Creates a share message and relays it, unless that was done within `resubmitMs`. */
+  async #send(name: string, createMessage: () => Uint8Array, signal: AbortSignal): Promise<void> {
+    this.#hasPendingMessage = true;
+    if (this.#recent.begin(name) === "new") await this.#relay.submit(name, createMessage(), signal);
   }
 }

@@ -26,63 +26,63 @@ export const shareChannel: RelayChannel = {
   busyDetail: "too many share messages are pending for this embargo; retry in a few seconds",
 };
 
-const rowsForMs = 1000;
+const rowsCacheMs = 1000;
 
-interface DeskParts {
+interface ShareServiceDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly role: Role;
   readonly store: { readonly state: StateStore };
 }
 
-/** Tells whether an ordered complaint may have revealed shares of an embargo. */
+/** Reports whether an ordered complaint may have revealed shares of an embargo. */
 interface Exposures {
   exposureOf(id: Digest): string;
 }
 
-/** An embargo, for whoever asks. */
+/** An embargo in the response of `/.smalti/v1/embargoes`. */
 interface EmbargoRow extends Pick<Embargo, "tree" | "publisher" | "untilMs" | "phase" | "epoch"> {
   readonly id: Digest;
   /** Whether the publisher still has the right to the tree. */
   readonly mayAppear: boolean;
-  /** Writers who showed their shares, and how many must. */
+  /** Number of writers that have revealed their shares, and the number needed to decrypt. */
   readonly shown: number;
   readonly needs: number;
-  /** While it is closed: whether an ordered complaint may have revealed shares. */
+  /** Until the embargo is decrypted: whether an ordered complaint may have revealed shares. */
   readonly exposure?: string;
 }
 
-/** Lists the embargoes, and takes what writers of an earlier epoch say about their shares. */
+/** Lists the embargoes, and accepts share messages that writers of earlier epochs forward. */
 export class ShareDesk {
-  readonly #of: DeskParts;
+  readonly #deps: ShareServiceDeps;
   readonly #exposures: Exposures;
   readonly #relay: MessageRelay;
-  /** The rows that were made last, of which state, and when. */
-  #made:
-    | { readonly rows: readonly EmbargoRow[]; of: MirrorState["embargoes"]; atMs: number }
+  /** The last rows, the embargoes from which they were computed, and when. */
+  #cache:
+    | { readonly rows: readonly EmbargoRow[]; embargoes: MirrorState["embargoes"]; atMs: number }
     | undefined;
 
-  constructor(deps: DeskParts, exposures: Exposures) {
-    this.#of = deps;
+  constructor(deps: ShareServiceDeps, exposures: Exposures) {
+    this.#deps = deps;
     this.#exposures = exposures;
     this.#relay = new MessageRelay(deps, shareChannel);
   }
 
-  /** Reuses rows for a second while no embargo changes: each is a record of many shares. */
+  /** Caches the rows for a second while no embargo changes, because each row decodes a record with many shares. */
   rows(): readonly EmbargoRow[] {
-    const { embargoes } = this.#of.role.state;
-    const now = performance.now();
-    if (this.#made?.of !== embargoes || now > this.#made.atMs + rowsForMs)
-      this.#made = { rows: this.#rows(), of: embargoes, atMs: now };
-    return this.#made.rows.map((row) =>
+    const { embargoes } = this.#deps.role.state;
+    const nowMs = performance.now();
+    if (this.#cache?.embargoes !== embargoes || nowMs > this.#cache.atMs + rowsCacheMs)
+      this.#cache = { rows: this.#computeRows(), embargoes, atMs: nowMs };
+    return this.#cache.rows.map((row) =>
       row.phase === "sealed" || row.phase === "due"
         ? { ...row, exposure: this.#exposures.exposureOf(row.id) }
         : row,
     );
   }
 
-  #rows(): readonly EmbargoRow[] {
-    const { role, store } = this.#of;
+  #computeRows(): readonly EmbargoRow[] {
+    const { role, store } = this.#deps;
     return [...role.state.embargoes].flatMap(([id, { tree, publisher, untilMs, phase, epoch }]) => {
       const stored = store.state.get(stateKeys.seal(id));
       if (stored === undefined) return [];
@@ -96,35 +96,41 @@ export class ShareDesk {
 
   /** The protocol version, and the writers' signed announcements of their share keys, base64. */
   shareKeys(): { readonly protocol: number; readonly keys: readonly string[] } {
-    const { protocol, shareKeys } = this.#of.role.state;
-    return { protocol, keys: [...shareKeys.values()].map((one) => toBase64(encodeShareKeys(one))) };
+    const { protocol, shareKeys } = this.#deps.role.state;
+    return {
+      protocol,
+      keys: [...shareKeys.values()].map((keys) => toBase64(encodeShareKeys(keys))),
+    };
   }
 
-  /** Has a word ordered. Faults: those of the word; NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY. */
+  /**
+   * Verifies a forwarded share message and submits it. Faults: those of the message; NOT_A_WRITER, STOPPED,
+   * NOT_SIGNING, BUSY.
+   */
   take(wire: Uint8Array): Result<{ readonly ok: true }> {
-    const { network, verifier, role, store } = this.#of;
-    const word = readShareWord(wire);
-    if (!word.ok) return word;
+    const { network, verifier, role, store } = this.#deps;
+    const message = readShareWord(wire);
+    if (!message.ok) return message;
     const get = (key: string): Uint8Array | undefined => store.state.get(key);
     const { configuration, group } = network;
-    const at = { state: role.state, get, configuration, verifier, group };
-    const found = pendingShare(word.value, at);
-    if (!found.ok) return found;
-    const { about, epoch, number, says } = word.value;
+    const context = { state: role.state, get, configuration, verifier, group };
+    const verified = pendingShare(message.value, context);
+    if (!verified.ok) return verified;
+    const { about, epoch, number, says } = message.value;
     return this.#relay.accept(wire, { name: `${epoch} ${number} ${says.kind}`, quota: about });
   }
 }
 
-/** Serves the list of embargoes, and takes words about shares. */
-export function shareRoutes(server: FastifyInstance, now: () => ShareDesk): void {
+/** Serves the embargoes and the share keys, and accepts share messages. */
+export function shareRoutes(server: FastifyInstance, current: () => ShareDesk): void {
   server.get("/.smalti/v1/embargoes", (_, reply) =>
-    reply.header("cache-control", "no-store").send({ embargoes: now().rows() }),
+    reply.header("cache-control", "no-store").send({ embargoes: current().rows() }),
   );
   server.get("/.smalti/v1/share-keys", (_, reply) =>
-    reply.header("cache-control", "no-store").send(now().shareKeys()),
+    reply.header("cache-control", "no-store").send(current().shareKeys()),
   );
   const small = { bodyLimit: limits.messageBytesMax };
   server.post(shareChannel.path, small, (request, reply) =>
-    answer(reply, now().take(bodyOf(request))),
+    answer(reply, current().take(bodyOf(request))),
   );
 }

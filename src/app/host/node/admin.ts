@@ -22,7 +22,7 @@ import {
 /** The report of a host without a bucket. */
 const onDisk: Pick<BlobsReport, "in"> = { in: "disk" };
 
-function tell(reply: FastifyReply, result: Result<unknown>): FastifyReply {
+function sendResult(reply: FastifyReply, result: Result<unknown>): FastifyReply {
   if (result.ok) return reply.send({ ok: true, ...(result.value as object | undefined) });
   if (reply.statusCode < 400) reply.code(400);
   return reply.send({ code: result.error.code, message: result.error.detail });
@@ -31,7 +31,7 @@ function tell(reply: FastifyReply, result: Result<unknown>): FastifyReply {
 /** Opens the admin port: health, readiness, metrics and the operator's requests. It must never be public. */
 export async function openAdmin(
   { config, metrics }: Pick<Base, "config" | "metrics">,
-  now: () => Epoch,
+  current: () => Epoch,
 ): Promise<{ readonly server: FastifyInstance; readonly port: number }> {
   const { host: address, port } = splitEndpoint(config.admin.listen);
   const server = Fastify({
@@ -40,81 +40,89 @@ export async function openAdmin(
     forceCloseConnections: true,
   });
   server.addHook("onRequest", async (request, reply) => {
-    const why = foreign(request, [...config.admin.hosts, address]);
-    return why === undefined ? undefined : tell(reply.code(403), fail("FOREIGN_PAGE", why));
+    const reason = foreign(request, [...config.admin.hosts, address]);
+    return reason === undefined
+      ? undefined
+      : sendResult(reply.code(403), fail("FOREIGN_PAGE", reason));
   });
   server.get("/healthz", (_, reply) => reply.send({ ok: true }));
   server.get("/livez", (_, reply) => reply.send({ ok: true }));
   server.get("/readyz", (_, reply) => {
-    const why = notReady(now());
+    const reason = notReadyReason(current());
     return reply
-      .code(why === undefined ? 200 : 503)
-      .send(why === undefined ? { ok: true } : { ok: false, why });
+      .code(reason === undefined ? 200 : 503)
+      .send(reason === undefined ? { ok: true } : { ok: false, why: reason });
   });
   server.get("/version", (_, reply) => reply.send({ version }));
-  server.get("/status.json", (_, reply) => reply.send(now().served.status()));
+  server.get("/status.json", (_, reply) => reply.send(current().served.status()));
   server.get("/metrics", async (_, reply) => {
-    observe(now());
-    metrics.convicted.set(now().served.use(accountabilityFeature).evidence.convicted().length);
-    await observeDisk(now());
+    updateMetrics(current());
+    metrics.convicted.set(current().served.use(accountabilityFeature).evidence.convicted().length);
+    await updateDiskMetrics(current());
     return reply.type(metrics.registry.contentType).send(await metrics.registry.metrics());
   });
   server.post("/opinion", (request, reply) => {
     const { about, opinion } = (request.body ?? {}) as { about?: unknown; opinion?: unknown };
-    const known = opinions.find((one) => one === opinion);
-    if (typeof about !== "string" || (known === undefined && opinion !== "auto"))
+    const validOpinion = opinions.find((candidate) => candidate === opinion);
+    if (typeof about !== "string" || (validOpinion === undefined && opinion !== "auto"))
       return reply.code(400).send({
         code: "BAD_REQUEST",
         message: `expected about: a writer, and opinion: ${opinions.join(", ")} or auto`,
       });
-    return tell(reply, now().served.use(accountabilityFeature).evidence.say(about, known));
+    return sendResult(
+      reply,
+      current().served.use(accountabilityFeature).evidence.say(about, validOpinion),
+    );
   });
   server.post("/gc", (request) =>
-    now()
+    current()
       .served.use(retentionFeature)
       .collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
   );
-  blobRoutes(server, () => now().storage.store);
-  decisionRoutes(server, now);
+  blobRoutes(server, () => current().storage.store);
+  decisionRoutes(server, current);
   return { server, port: await listenOn(server, { host: address, port }) };
 }
 
-/** Takes the operator's decisions on a refounding or a split. */
-function decisionRoutes(server: FastifyInstance, now: () => Epoch): void {
-  const splits = (): SplitDesk => now().served.use(splitsFeature);
+/** Routes for the operator's decisions on a refounding or a split. */
+function decisionRoutes(server: FastifyInstance, current: () => Epoch): void {
+  const splits = (): SplitDesk => current().served.use(splitsFeature);
   server.post("/epoch/resume", async (_, reply) => {
-    const { served, storage } = now();
+    const { served, storage } = current();
     const resumed = await served.use(epochsFeature).refounding.resume();
     await storage.store.state.flushed();
-    return tell(reply, resumed);
+    return sendResult(reply, resumed);
   });
   server.post("/split/propose", async (request, reply) => {
     const { with: name } = (request.body ?? {}) as { with?: unknown };
     if (name !== undefined && typeof name !== "string")
-      return tell(reply, fail("BAD_REQUEST", "expected with: the name of a writer"));
-    return tell(reply, await splits().propose(name));
+      return sendResult(reply, fail("BAD_REQUEST", "expected with: the name of a writer"));
+    return sendResult(reply, await splits().propose(name));
   });
   server.post("/split/join", async (request, reply) => {
     const { plan, wire } = (request.body ?? {}) as { plan?: unknown; wire?: unknown };
     const bytes = typeof wire === "string" ? fromBase64(wire) : undefined;
-    if (bytes !== undefined) return tell(reply, await splits().join(bytes));
-    if (isDigest(plan)) return tell(reply, await splits().join(plan));
-    return tell(reply, fail("BAD_REQUEST", "expected plan: an id, or wire: a plan in base64"));
+    if (bytes !== undefined) return sendResult(reply, await splits().join(bytes));
+    if (isDigest(plan)) return sendResult(reply, await splits().join(plan));
+    return sendResult(
+      reply,
+      fail("BAD_REQUEST", "expected plan: an id, or wire: a plan in base64"),
+    );
   });
 }
 
-/** Shows where the host's content is, and moves it to the disk or to the bucket. */
-function blobRoutes(server: FastifyInstance, now: () => HostStore): void {
-  server.get("/blobs", (_, reply) => reply.send(now().blobs.cold?.report() ?? onDisk));
+/** Routes that report where the host's content is stored, and move it to the disk or to the bucket. */
+function blobRoutes(server: FastifyInstance, current: () => HostStore): void {
+  server.get("/blobs", (_, reply) => reply.send(current().blobs.cold?.report() ?? onDisk));
   server.post("/blobs", async (request, reply) => {
     const { in: target } = (request.body ?? {}) as { in?: unknown };
-    const { blobs, state } = now();
+    const { blobs, state } = current();
     const { cold } = blobs;
     if (target !== "disk" && target !== "s3")
-      return tell(reply, fail("BAD_REQUEST", "expected in: disk or s3"));
+      return sendResult(reply, fail("BAD_REQUEST", "expected in: disk or s3"));
     if (cold === undefined && target === "disk") return reply.send(onDisk);
     if (cold === undefined)
-      return tell(
+      return sendResult(
         reply,
         fail("NO_BUCKET", "this host has no bucket; name one in [blobs] s3 and restart the host"),
       );
@@ -129,13 +137,13 @@ function blobRoutes(server: FastifyInstance, now: () => HostStore): void {
  * that reaches this port can send requests to it too:
  *
  * - A page of another origin cannot hide that: the browser sends `Origin` or `Sec-Fetch-Site`.
- * - An attacker can point a name of his own at this machine (DNS rebinding). For the browser, his page then has the
- *   origin of this port and may read the answers. To its `GET`s the browser adds neither header: the origin is the same,
+ * - An attacker can point a name of its own at this machine (DNS rebinding). For the browser, that page then has the
+ *   origin of this port and may read the responses. The browser adds neither header to its `GET`s: the origin is the same,
  *   and `Sec-Fetch-Site` is only for URLs with TLS or on localhost. What the page cannot avoid is its name in `Host`, and
  *   `Accept-Language`: browsers add it to every request, and a script can change its value but not remove it.
  *
- * So a request to read without `Accept-Language` may use any name: scrapers and health checks send none. A command needs
- * a known name all the same, because a browser that omitted the header would let a page read numbers, but not act.
+ * So a read request without `Accept-Language` may use any name: scrapers and health checks send none. A command needs
+ * a known name regardless, so that a browser that omitted the header would let a page read metrics, but not act.
  */
 export function foreign(
   { method, headers }: { readonly method: string; readonly headers: IncomingHttpHeaders },
@@ -150,20 +158,24 @@ export function foreign(
   if (isReading && headers["accept-language"] === undefined) return undefined;
   const name = host.replace(/:\d*$/, "").toLowerCase();
   const isAddress = isIP(name.replace(/^\[(.*)\]$/, "$1")) > 0;
-  if (isAddress || name === "localhost" || names.some((one) => one.toLowerCase() === name))
+  if (
+    isAddress ||
+    name === "localhost" ||
+    names.some((candidate) => candidate.toLowerCase() === name)
+  )
     return undefined;
   return `the admin port does not answer browsers and commands under the name ${JSON.stringify(name)}; use an IP address or localhost, or add the name to [admin] hosts`;
 }
 
 /**
- * Returns why the host is not ready. A writer is ready if it signs, has links with a quorum and is not far behind; a
- * reader, if it follows a source.
+ * Returns why the host is not ready. A writer is ready if it signs, has links with a quorum and is not far behind. A
+ * reader is ready if it follows a source.
  */
-function notReady({ storage: { network }, role, writer, reader }: Epoch): string | undefined {
+function notReadyReason({ storage: { network }, role, writer, reader }: Epoch): string | undefined {
   if (reader?.upgradeRequired !== undefined) return reader.problem;
   if (reader !== undefined)
     return reader.upstream === undefined
-      ? (reader.problem ?? "no source has answered yet")
+      ? (reader.problem ?? "no source has responded yet")
       : undefined;
   const { whyNot } = writer ?? {};
   if (whyNot !== undefined) return whyNot.detail;
@@ -175,13 +187,13 @@ function notReady({ storage: { network }, role, writer, reader }: Epoch): string
     : undefined;
 }
 
-async function observeDisk({ host: { metrics, home } }: Epoch): Promise<void> {
+async function updateDiskMetrics({ host: { metrics, home } }: Epoch): Promise<void> {
   const { bavail, blocks, bsize } = await statfs(home.dataDirectory);
   metrics.diskFree.set(bavail * bsize);
   metrics.diskSize.set(blocks * bsize);
 }
 
-function observe({ storage, role, writer, reader }: Epoch): void {
+function updateMetrics({ storage, role, writer, reader }: Epoch): void {
   const { metrics, heads, network } = storage;
   const { state } = role;
   metrics.height.set(heads.servedHeight);
@@ -195,7 +207,7 @@ function observe({ storage, role, writer, reader }: Epoch): void {
     heads.newest === undefined ? 0 : leaseOf(heads.newest.note, network.quorum),
   );
   const vitals = writer?.vitals;
-  // A writer that became too old must not keep the value from its last epoch.
+  // A writer whose release has become too old must not keep the value from its last epoch.
   if (reader?.upgradeRequired !== undefined) metrics.signing.reset();
   if (vitals === undefined) return;
   const isOut = ({ about, opinion }: (typeof vitals.opinions)[number]): boolean =>

@@ -1,9 +1,9 @@
 import type { Author } from "../../../core/base/index.ts";
 
 const firstMs = 5_000;
-const longestMs = 300_000;
-/** A peer that behaves for this long after a ban starts again at the shortest one, milliseconds. */
-const forgottenMs = 3_600_000;
+const maxMs = 300_000;
+/** A peer that behaves for this long after a ban starts again with the shortest ban, milliseconds. */
+const resetAfterMs = 3_600_000;
 
 /** Decides how long a misbehaving peer is refused: each ban is twice as long as the last, up to a bound. */
 export class Bans {
@@ -13,8 +13,8 @@ export class Bans {
   /** Records a ban. Returns its length, milliseconds. */
   next(peer: Author, nowMs: number): number {
     const last = this.#last.get(peer);
-    const isForgotten = last === undefined || nowMs >= last.endMs + forgottenMs;
-    const forMs = isForgotten ? firstMs : Math.min(2 * last.forMs, longestMs);
+    const isReset = last === undefined || nowMs >= last.endMs + resetAfterMs;
+    const forMs = isReset ? firstMs : Math.min(2 * last.forMs, maxMs);
     this.#last.set(peer, { forMs, endMs: nowMs + forMs });
     return forMs;
   }

@@ -37,7 +37,7 @@ import { blobsOf } from "./bucket.ts";
 import type { Outside } from "./outside.ts";
 import { checkRole, isFounding } from "./stage.ts";
 
-/** What a host keeps from its start to its stop, over all epochs. */
+/** What a host keeps from its start to its stop, across all epochs. */
 export interface Base {
   readonly config: Config;
   readonly home: Home;
@@ -47,7 +47,7 @@ export interface Base {
   readonly metrics: Metrics;
   readonly verifier: Verifier;
   readonly tickets: Tickets;
-  /** Whether this host asked to join the writers. */
+  /** Whether this host has requested to join the committee. */
   readonly isJoining: boolean;
   readonly registers: OwnRegisters;
   readonly neighbours: Neighbours;
@@ -56,8 +56,8 @@ export interface Base {
 }
 
 /**
- * Reads config, genesis and node key of a home, and locks its identity. Throws CONFIG_*, GENESIS_*, KEY_*,
- * IDENTITY_IN_USE.
+ * Reads the configuration, genesis and node key from a home directory, and locks the identity. Throws CONFIG_*,
+ * GENESIS_*, KEY_*, IDENTITY_IN_USE.
  */
 export async function openBase(
   directory: string,
@@ -81,10 +81,20 @@ export async function openBase(
   const verifier = new SodiumVerifier();
   const { signer } = nodeKey;
   return {
-    ...{ config, home, genesisText, nodeKey, log, verifier, openState },
+    config,
+    home,
+    genesisText,
+    nodeKey,
+    log,
+    verifier,
+    openState,
     metrics: createMetrics(),
     neighbours: new Neighbours({
-      ...{ network, signer, verifier, log, offer: config.mirror },
+      network,
+      signer,
+      verifier,
+      log,
+      offer: config.mirror,
       auditEveryS: config.role === "writer" ? config.durability.audit_every_s : undefined,
     }),
     tickets: new Tickets(),
@@ -104,47 +114,55 @@ async function readGenesis(path: string): Promise<string> {
   });
 }
 
-/** The open store, and the stage in which the host continues. */
+/** The open store, and the stage (group and epoch) in which the host continues. */
 export interface Opened {
   readonly store: HostStore;
   readonly isGuardWhole: boolean;
   readonly stage: Stage;
 }
 
-/** The stores of a host, one for each stage. */
+/** Hands the store from one stage to the next. */
 export interface Stores {
-  /** The store of the stage before; `undefined` when the host starts. */
+  /** The store of the previous stage; `undefined` when the host starts. */
   readonly before: HostStore | undefined;
-  /** Gets each store as soon as it is open, since it must be closed whatever fails later; `undefined` once it is closed. */
+  /**
+   * Receives each store as soon as it is open, since it must be closed whatever fails later; `undefined` once it is
+   * closed.
+   */
   readonly onStore: (store: HostStore | undefined) => void;
 }
 
-/** Opens the store for the next stage, or reopens `before`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
-export async function openStage(base: Base, { before, onStore }: Stores): Promise<Opened> {
-  const { config, home, genesisText, nodeKey, verifier, isJoining } = base;
-  const chosen = parseGenesis(genesisText, home.genesisFile);
-  const about = { chosen, verifier, role: config.role, nodeKey: nodeKey.publicKey };
+/** Opens the store for the next stage, or reopens `previous`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
+export async function openStage(host: Base, { before, onStore }: Stores): Promise<Opened> {
+  const { config, home, genesisText, nodeKey, verifier, isJoining } = host;
+  const genesisNetwork = parseGenesis(genesisText, home.genesisFile);
+  const stageInputs = {
+    chosen: genesisNetwork,
+    verifier,
+    role: config.role,
+    nodeKey: nodeKey.publicKey,
+  };
   let stage: Stage | undefined;
   const guardName = (state: HostStore["state"]): string => {
-    stage = stageOf({ ...about, state });
-    return guardNameOf(stage.network);
+    stage = stageOf({ ...stageInputs, state });
+    return guardFileName(stage.network);
   };
-  const onTrouble = (why: string): void =>
-    base.log.warn({ reason: why }, "cannot move content to or from the bucket; retrying");
+  const onTrouble = (reason: string): void =>
+    host.log.warn({ reason }, "cannot move content to or from the bucket; retrying");
   const onRecovery = (): void =>
-    base.log.info(
+    host.log.info(
       {},
-      "looking for content of this host in the bucket; the host starts once the bucket answers",
+      "looking for content of this host in the bucket; the host starts once the bucket responds",
     );
   const blobs = before === undefined ? await blobsOf(config, home, nodeKey.publicKey) : {};
-  if (before === undefined) await migrate(base, chosen);
+  if (before === undefined) await migrate(host, genesisNetwork);
   const opened =
     before === undefined
       ? await openHostStore(
           home.dataDirectory,
           {
             ...diskWith({ ...blobs, onTrouble, onRecovery }),
-            openState: base.openState,
+            openState: host.openState,
             keysDirectory: home.keysDirectory,
           },
           guardName,
@@ -154,23 +172,26 @@ export async function openStage(base: Base, { before, onStore }: Stores): Promis
   const { store } = opened;
   onStore(store);
   if (before === undefined) await store.skips.restore();
-  if (await rebuild(base, store, chosen)) return openStage(base, { before: store, onStore });
-  checkRole({ ...about, state: store.state }, { isJoining });
+  if (await rebuild(host, store, genesisNetwork))
+    return openStage(host, { before: store, onStore });
+  checkRole({ ...stageInputs, state: store.state }, { isJoining });
   const { newest } = stage;
-  const named = unfinishedTransfer(store.state);
-  if (named !== undefined) {
-    base.log.info({ epoch: named.epoch }, "beginning with a snapshot of the state");
-    await installSnapshot(store, { named, newest });
+  const snapshot = unfinishedTransfer(store.state);
+  if (snapshot !== undefined) {
+    host.log.info({ epoch: snapshot.epoch }, "beginning with a snapshot of the state");
+    await installSnapshot(store, { named: snapshot, newest });
   } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage };
-  return openStage(base, { before: store, onStore });
+  return openStage(host, { before: store, onStore });
 }
 
-/** Rebuilds a state that was lost after the first epoch, and says how that went. Returns whether it did. */
-async function rebuild(base: Base, store: HostStore, network: Network): Promise<boolean> {
-  const { verifier, log, config, home } = base;
+/** Rebuilds a state that was lost after the first epoch, and logs the result. Returns whether it rebuilt the state. */
+async function rebuild(host: Base, store: HostStore, network: Network): Promise<boolean> {
+  const { verifier, log, config, home } = host;
   if (store.stage !== undefined) return false;
   const rebuilt = await rebuildState(store, {
-    ...{ network, verifier, directory: home.dataDirectory },
+    network,
+    verifier,
+    directory: home.dataDirectory,
     signed: config.role === "writer" ? await lastMark(home.keysDirectory, network) : undefined,
     onBegin: (epoch) => log.info({ epoch }, "the state is missing: rebuilding it"),
   });
@@ -182,19 +203,19 @@ async function rebuild(base: Base, store: HostStore, network: Network): Promise<
   return rebuilt?.ok === true;
 }
 
-/** Brings data of an earlier release up to date. */
-async function migrate({ home, log }: Base, chosen: Network): Promise<void> {
-  const isFromSplit = chosen.parent !== undefined;
-  const found = await migrateData(home.dataDirectory, { isFromSplit });
-  if (found < dataFormat)
+/** Migrates the data directory of an earlier release. */
+async function migrate({ home, log }: Base, genesisNetwork: Network): Promise<void> {
+  const isFromSplit = genesisNetwork.parent !== undefined;
+  const foundFormat = await migrateData(home.dataDirectory, { isFromSplit });
+  if (foundFormat < dataFormat)
     log.info(
-      { from: found, to: dataFormat },
-      "the data directory is of an earlier release: migrated",
+      { from: foundFormat, to: dataFormat },
+      "migrated the data directory of an earlier release",
     );
 }
 
-/** Name of the guard file. Each epoch of each group has its own, because places are counted anew. */
-function guardNameOf(network: Stage["network"]): string {
+/** Name of the guard file (the last-signed record). Each epoch of each group has its own, because positions restart. */
+function guardFileName(network: Stage["network"]): string {
   const { group, epoch, parent }: StoredStage & Pick<Stage["network"], "parent"> = network;
   if (epoch > 0) return `guard-${group.slice(0, 16)}-${epoch}`;
   return parent === undefined ? "guard" : `guard-${group.slice(0, 16)}`;

@@ -14,7 +14,7 @@ const keysFile = v.object({
 });
 
 /**
- * Returns where the settings store a host's content: on disk, or in a bucket with a cache on disk. Throws
+ * Returns where the configuration stores a host's content: on disk, or in an S3 bucket with a cache on disk. Throws
  * CONFIG_MALFORMED, KEY_UNSAFE.
  */
 export async function blobsOf(
@@ -24,27 +24,27 @@ export async function blobsOf(
 ): Promise<BlobStoreOptions> {
   const { s3, cache: cacheBytes, recipes: hasRecipes } = blobs;
   if (s3 === undefined) return { hasRecipes };
-  const keys = (): Promise<S3Keys> => keysOf(home);
-  // Reports missing keys at the start.
+  const keys = (): Promise<S3Keys> => loadCredentials(home);
+  // Reports missing credentials at startup.
   await keys();
   const { prefix = `${nodeKey.slice(0, 16)}/` } = s3;
   return { hasRecipes, cacheBytes, owner: nodeKey, bucket: openS3Bucket({ ...s3, prefix, keys }) };
 }
 
 /**
- * Reads the keys of the bucket from the usual environment variables, or else from a file of the host. Another program may
- * replace the file when temporary keys expire.
+ * Reads the bucket's credentials from the usual environment variables, or else from a file of the host. Another program
+ * may replace the file when temporary credentials expire.
  */
-async function keysOf({ keysDirectory }: Home): Promise<S3Keys> {
+async function loadCredentials({ keysDirectory }: Home): Promise<S3Keys> {
   const { AWS_ACCESS_KEY_ID: accessKey, AWS_SECRET_ACCESS_KEY: secretKey } = process.env;
   if (accessKey && secretKey)
     return { accessKey, secretKey, sessionToken: process.env["AWS_SESSION_TOKEN"] || undefined };
   const path = join(keysDirectory, "s3.json");
-  const isThere = await access(path).then(
+  const exists = await access(path).then(
     () => true,
     () => false,
   );
-  if (!isThere)
+  if (!exists)
     throw new ConfigError(
       "CONFIG_MALFORMED",
       `[blobs] s3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or ${path} with {"accessKeyId": "…", "secretAccessKey": "…"}`,
@@ -54,7 +54,7 @@ async function keysOf({ keysDirectory }: Home): Promise<S3Keys> {
     const { accessKeyId, secretAccessKey, sessionToken } = parsed.output;
     return { accessKey: accessKeyId, secretKey: secretAccessKey, sessionToken };
   }
-  // The issues would quote the secret.
+  // The parser's error details would quote the secret.
   throw new ConfigError(
     "CONFIG_MALFORMED",
     `${path} must be JSON of the form {"accessKeyId": "…", "secretAccessKey": "…"}, optionally with "sessionToken"`,

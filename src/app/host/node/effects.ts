@@ -7,13 +7,13 @@ import type { OpinionView, SharedEffect } from "../../../core/replica/index.ts";
 import { countConvictions, Offences } from "../accountability/index.ts";
 import type { Here } from "./here.ts";
 
-type Of<Type extends SharedEffect["type"]> = Extract<SharedEffect, { type: Type }>;
+type EffectOfType<Type extends SharedEffect["type"]> = Extract<SharedEffect, { type: Type }>;
 
-/** What writers and readers do differently with the same effects. */
-interface EffectTaker {
+/** The effects that writers and readers handle differently. */
+interface RoleCallbacks {
   /** Continues execution after a pause, or once the change list that it waited for is stored. */
   changesHere(): void;
-  /** Takes an accepted update. Writers fetch its content and order `held`. */
+  /** Handles an accepted update. Writers fetch its content and order `held`. */
   onAccepted(event: Extract<MirrorEvent, { type: "accepted" }>): void;
   /** An update was published or refused. */
   onFinished(id: Digest): void;
@@ -24,42 +24,42 @@ interface EffectTaker {
   onEpoch(): void;
 }
 
-/** Performs the effects that the machines of writers and readers share. */
+/** Performs the effects that the state machines of writers and readers have in common. */
 export class SharedEffects {
-  readonly #here: Here;
-  readonly #role: EffectTaker;
+  readonly #storage: Here;
+  readonly #role: RoleCallbacks;
   readonly #offences: Offences;
 
-  constructor(here: Here, role: EffectTaker) {
-    this.#here = here;
+  constructor(storage: Here, role: RoleCallbacks) {
+    this.#storage = storage;
     this.#role = role;
-    this.#offences = new Offences(here);
-    countConvictions(here.archive.convictions(), here);
+    this.#offences = new Offences(storage);
+    countConvictions(storage.archive.convictions(), storage);
   }
 
   perform(effect: SharedEffect): void {
-    const { archive, content, feed, heads, metrics, news, store } = this.#here;
+    const { archive, content, feed, heads, metrics, news, store } = this.#storage;
     switch (effect.type) {
       case "state":
         return;
       case "accepted":
         return feed.accepted(effect.batch);
       case "executed":
-        this.#executed(effect);
+        this.#onExecuted(effect);
         return news.notify();
       case "mirror":
         return this.#onMirror(effect.event);
       case "execution-paused":
         return void setImmediate(() => this.#role.changesHere());
       case "changes-needed":
-        return void this.#bringChanges(effect);
+        return void this.#fetchChanges(effect);
       case "certified":
         archive.keepCheckpoint(effect.due.size, effect.note);
         heads.certified({ due: effect.due, note: effect.note });
-        this.#here.skips.onCertified(effect.due.size);
+        this.#storage.skips.onCertified(effect.due.size);
         content.advance();
         news.notify();
-        // After all effects of this turn.
+        // Deferred until all effects of this loop iteration are performed.
         return queueMicrotask(() => this.#role.onEpoch());
       case "certificate":
         store.batches.keepCertificate(effect.certificate);
@@ -75,15 +75,15 @@ export class SharedEffects {
     }
   }
 
-  #executed({ commit, firstMessage, appends }: Of<"executed">): void {
-    const { feed, tickets } = this.#here;
-    for (const [ticket, place] of feed.executed(commit, firstMessage, appends))
-      tickets.settle(ticket, place);
+  #onExecuted({ commit, firstMessage, appends }: EffectOfType<"executed">): void {
+    const { feed, tickets } = this.#storage;
+    for (const [ticket, position] of feed.executed(commit, firstMessage, appends))
+      tickets.settle(ticket, position);
   }
 
   /** Fetches the change list that execution waits for. The state may not name its update yet. */
-  async #bringChanges({ changes }: Of<"changes-needed">): Promise<void> {
-    const { errands, fetcher } = this.#here;
+  async #fetchChanges({ changes }: EffectOfType<"changes-needed">): Promise<void> {
+    const { errands, fetcher } = this.#storage;
     await errands.run("fetch a change list", async () => {
       await fetcher.changes(changes);
       this.#role.changesHere();
@@ -91,29 +91,29 @@ export class SharedEffects {
   }
 
   #onOpinion({ about, opinion, reason }: OpinionView): void {
-    const { network, metrics, log } = this.#here;
+    const { network, metrics, log } = this.#storage;
     const host = network.writers[about]?.name ?? String(about);
     metrics.opinion.set({ host }, opinions.indexOf(opinion));
     log.info({ host, opinion: reasonText(opinion, reason) }, "opinion changed");
   }
 
   #onSkipped({ skip, cause }: Extract<MirrorEvent, { type: "skipped" }>): void {
-    const { network, metrics, log } = this.#here;
+    const { network, metrics, log } = this.#storage;
     const { commit, unit, id, messageKind } = skip;
     const author = skip.author === undefined ? undefined : network.writers[skip.author]?.name;
-    const facts = { commit: commit.index, author, unit, id, messageKind };
+    const fields = { commit: commit.index, author, unit, id, messageKind };
     metrics.skipped.inc();
-    this.#here.skips.onSkipped();
+    this.#storage.skips.onSkipped();
     if (cause === undefined)
-      return log.warn(facts, "skipped what the certified log names as skipped");
+      return log.warn(fields, "skipped a part of the batch, as the certified log records");
     log.error(
-      { ...facts, stack: inspect(cause.error) },
+      { ...fields, stack: inspect(cause.error) },
       "execution failed, and a part of the batch was skipped; report this bug",
     );
   }
 
   #onMirror(event: MirrorEvent): void {
-    const { network, content, news, metrics, log } = this.#here;
+    const { network, content, news, metrics, log } = this.#storage;
     switch (event.type) {
       case "accepted":
         return this.#role.onAccepted(event);
@@ -127,7 +127,7 @@ export class SharedEffects {
       case "height":
         return content.advance();
       case "unsealed":
-        return this.#here.unsealer.open(event);
+        return this.#storage.unsealer.open(event);
       case "ignored":
         return metrics.dropped.inc({ code: event.code });
       case "skipped":
@@ -155,7 +155,7 @@ export class SharedEffects {
       case "joint-key":
         return log.info(
           { name: event.name, publicKey: event.publicKey },
-          "the writers hold a new key together",
+          "the writers have generated a new threshold key",
         );
       case "snapshot-named":
         return log.info({ epoch: event.epoch }, "a quorum has the snapshot of this epoch");

@@ -22,8 +22,8 @@ export type Epoch = Basis & {
   readonly running: Supervisor;
 };
 
-/** The stage in which a host continues, and what it recovered for it. */
-interface Recovered extends Pick<Opened, "store" | "stage"> {
+/** The stage (group and epoch) in which a host continues, and what it recovered for it. */
+interface RecoveredStage extends Pick<Opened, "store" | "stage"> {
   readonly recovery: HostRecovery;
   /** This host's index among the writers, if it takes part. */
   readonly self: Author | undefined;
@@ -31,42 +31,55 @@ interface Recovered extends Pick<Opened, "store" | "stage"> {
 }
 
 /** Opens and recovers the store. `mayRepair`: the host is starting, and has not discarded a diverged state yet. */
-async function recoverStage(base: Base, stores: Stores, mayRepair: boolean): Promise<Recovered> {
-  const { store, isGuardWhole, stage } = await openStage(base, stores);
+async function recoverStage(
+  host: Base,
+  transition: Stores,
+  mayRepair: boolean,
+): Promise<RecoveredStage> {
+  const { store, isGuardWhole, stage } = await openStage(host, transition);
   const { network } = stage;
   const contested = contestIn(store.state)?.signers;
-  const { keysDirectory, genesisFile } = base.home;
-  // While two networks claim one name, this host signs for neither.
+  const { keysDirectory, genesisFile } = host.home;
+  // While a refounding is contested, two networks claim one name, and this host signs for neither.
   const maySign = contested === undefined && !(await hasMovedOn(keysDirectory, stage));
   const self = maySign ? stage.self : undefined;
-  const here = stageIn(store.state);
-  const isNewHere = here === undefined || !isAt(here, network);
+  const storedStage = stageIn(store.state);
+  const isNewStage = storedStage === undefined || !isAt(storedStage, network);
   const hasSignedElsewhere =
     self !== undefined &&
     network.epoch > 0 &&
-    isNewHere &&
+    isNewStage &&
     (await hasEntered(keysDirectory, network));
   const isAway = self !== stage.self;
-  const about = { isGuardWhole, self, genesisFile, hasSignedElsewhere, isAway };
-  const recovery = await store.recover(network, about);
-  const closing = (): void => stores.onStore(undefined);
-  if (mayRepair && (await discardDivergedState(base, { store, network }, closing)))
-    return recoverStage(base, stores, false);
+  const options = { isGuardWhole, self, genesisFile, hasSignedElsewhere, isAway };
+  const recovery = await store.recover(network, options);
+  const onClosing = (): void => transition.onStore(undefined);
+  if (mayRepair && (await discardDivergedState(host, { store, network }, onClosing)))
+    return recoverStage(host, transition, false);
   // An epoch that was lost before it certified anything has nothing to follow.
-  if (isPassed(store.state, stage)) return recoverStage(base, { ...stores, before: store }, false);
-  // The store has entered the epoch as a writer all the same, so that a later release can sign in it at once.
+  if (isPassed(store.state, stage))
+    return recoverStage(host, { ...transition, before: store }, false);
+  // The store has entered the epoch as a writer regardless, so that a later release can sign in it at once.
   const isSupported = unsupportedProtocol(recovery.state) === undefined;
   return { store, stage, recovery, contested, self: isSupported ? self : undefined };
 }
 
 /** Opens the epoch that the host's data have reached. Throws STORAGE_*, KEY_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
-export async function openEpoch(host: EpochHost, around: Outside, stores: Stores): Promise<Epoch> {
+export async function openEpoch(
+  host: EpochHost,
+  ports: Outside,
+  transition: Stores,
+): Promise<Epoch> {
   const { config, nodeKey, neighbours, registers, verifier, fatal } = host;
   const { keysDirectory, dataDirectory } = host.home;
-  const isStarting = stores.before === undefined;
-  const { store, stage, recovery, self, contested } = await recoverStage(host, stores, isStarting);
+  const isStarting = transition.before === undefined;
+  const { store, stage, recovery, self, contested } = await recoverStage(
+    host,
+    transition,
+    isStarting,
+  );
   const { network, newest, until } = stage;
-  const sources = await sourcesOf(host, newest);
+  const sources = await listSources(host, newest);
   const storage: Here = openHere(host, {
     network,
     newest,
@@ -74,7 +87,7 @@ export async function openEpoch(host: EpochHost, around: Outside, stores: Stores
     sources,
     fatal,
     messages: recovery.state.messages,
-    // Readers fetch content from one another. Writers need it first, before they can say `held`.
+    // Readers fetch content from one another as a swarm. Writers need it first, before they can order `held`.
     isTogether: self === undefined && config.sync.from.length === 0,
     present: () => context.role,
   });
@@ -85,8 +98,8 @@ export async function openEpoch(host: EpochHost, around: Outside, stores: Stores
     await eraseUnneededKeys({ network, nodeKey, keysDirectory, store, role: recovery });
   const { context, services, heard }: OpenRole =
     self === undefined
-      ? playReader({ host, storage }, { recovery, until, contested, broadcast: around.broadcast })
-      : await playWriter({ host, storage }, { self, recovery, openLinks: around.openLinks });
+      ? playReader({ host, storage }, { recovery, until, contested, broadcast: ports.broadcast })
+      : await playWriter({ host, storage }, { self, recovery, openLinks: ports.openLinks });
   const { role, reader } = context;
   const { content, heads, follow } = storage;
   neighbours.serve({
@@ -123,17 +136,18 @@ function assembleEpoch(epoch: Basis, roleServices: readonly Service[]): Epoch {
 }
 
 /**
- * The hosts that this one follows. A reader asks those that its operator chose, if any. A writer may have joined through
- * one that is gone, or may have lost its data: it also asks the present writers, and those that it knew last.
+ * The hosts that this one follows. A reader uses those that its operator configured, if any. A writer may have joined
+ * through a host that is gone, or may have lost its data, so it also uses the current writers and the last ones that it
+ * knew.
  */
-async function sourcesOf(
+async function listSources(
   { config, nodeKey, home }: Base,
   network: Network,
 ): Promise<readonly string[]> {
-  const chosen = config.sync.from.map((url) => url.replace(/\/+$/, ""));
+  const configured = config.sync.from.map((url) => url.replace(/\/+$/, ""));
   const isWriter = config.role === "writer";
-  if (!isWriter && chosen.length > 0) return chosen;
-  const present = network.writers.filter((writer) => writer.nodeKey !== nodeKey.publicKey);
-  const met = isWriter ? await writersMet(home.keysDirectory, network) : [];
-  return [...new Set([...chosen, ...present.map(({ http }) => http), ...met])];
+  if (!isWriter && configured.length > 0) return configured;
+  const currentWriters = network.writers.filter((writer) => writer.nodeKey !== nodeKey.publicKey);
+  const lastKnown = isWriter ? await writersMet(home.keysDirectory, network) : [];
+  return [...new Set([...configured, ...currentWriters.map(({ http }) => http), ...lastKnown])];
 }

@@ -22,7 +22,7 @@ export interface Here {
   readonly sources: readonly string[];
   readonly store: HostStore;
   readonly archive: Archive;
-  /** Wakes whoever waits for news of any kind. It closes when the host leaves the epoch. */
+  /** Wakes all waiters when anything changes. It closes when the host leaves the epoch. */
   readonly news: Signal;
   readonly fetcher: ContentFetcher;
   readonly intake: LargeIntake;
@@ -35,23 +35,23 @@ export interface Here {
   readonly feed: MessageFeed;
   readonly follow: Follow;
   readonly skips: SkipKeeper;
-  /** Clients that wait for the place of their messages in the order. They keep waiting when the epoch changes. */
+  /** Clients that wait for the position of their messages in the order. They keep waiting when the epoch changes. */
   readonly tickets: Tickets;
   readonly log: Log;
   readonly metrics: Metrics;
   /** Whether the host behind a source is not convicted. */
   readonly isTrusted: (source: string) => boolean;
   /**
-   * Ends the host. After a storage error, a marker on the disk keeps it from signing until others told it what it had
-   * signed.
+   * Terminates the host. After a storage error, a marker on the disk keeps it from signing until other writers have
+   * told it what it had signed.
    */
   readonly end: (error: unknown) => Promise<void>;
 }
 
-/** What it needs to know of the role, once the host runs. */
-interface Present {
+/** What the storage needs from the role, once the host runs. */
+interface RoleView {
   readonly state: MirrorState;
-  /** The source that last sent a reader news. */
+  /** The source that last sent new commits to a reader. */
   readonly upstream?: string | undefined;
   /** All content of a published change list is stored. */
   onComplete(changes: Digest): void;
@@ -59,7 +59,7 @@ interface Present {
 
 export function openHere(
   { config, log, metrics, tickets, neighbours, verifier }: Base,
-  of: {
+  options: {
     readonly network: Network;
     /** The same group in the newest epoch that this host knows. */
     readonly newest: Network;
@@ -67,29 +67,33 @@ export function openHere(
     /** Number of messages ordered so far. */
     readonly messages: number;
     readonly sources: readonly string[];
-    /** Whether this host also fetches content from hosts that fetch the same. */
+    /** Whether this host also fetches content from other hosts that are fetching the same (a swarm). */
     readonly isTogether: boolean;
-    readonly present: () => Present;
+    readonly present: () => RoleView;
     readonly fatal: (error: unknown) => void;
   },
 ): Here {
-  const { network, store, present, fatal } = of;
+  const { network, store, present, fatal } = options;
   const { batches, state } = store;
-  const near = of.isTogether ? neighbours : undefined;
+  const swarmNeighbours = options.isTogether ? neighbours : undefined;
   const archive = new Archive(state, network);
-  const keys = new SourceKeys(network, near?.reach);
+  const keys = new SourceKeys(network, swarmNeighbours?.reach);
   const isTrusted = (source: string): boolean => {
     const key = keys.keyOf(source);
     return key === undefined || !archive.isConvicted(key);
   };
-  const anchors = (): readonly string[] => of.sources.filter(isTrusted);
+  const anchors = (): readonly string[] => options.sources.filter(isTrusted);
   const intake = new LargeIntake(store.blobs, () => neighbours.places.taken > 0);
   const fetcher = new ContentFetcher({
-    ...{ blobs: store.blobs, intake, sources: anchors, log },
+    blobs: store.blobs,
+    intake,
+    sources: anchors,
+    log,
     onBytes: (peer, bytes) => metrics.syncBytes.inc({ peer: metrics.sources.of(peer) }, bytes),
-    together: near && {
-      ...{ anchors, reach: near.reach },
-      near: () => [...upstreamOf(present()), ...near.urls].filter(isTrusted),
+    together: swarmNeighbours && {
+      anchors,
+      reach: swarmNeighbours.reach,
+      near: () => [...upstreamList(present()), ...swarmNeighbours.urls].filter(isTrusted),
     },
   });
   const news = new Signal();
@@ -97,7 +101,13 @@ export function openHere(
   const unsealer = new Unsealer({ blobs: store.blobs, state, archive, errands, log });
   const content = new Content({
     decryptedContent: (update) => unsealer.contentOf(update),
-    ...{ settings: config, store, archive, fetcher, errands, log, metrics },
+    settings: config,
+    store,
+    archive,
+    fetcher,
+    errands,
+    log,
+    metrics,
     newest: () => present().state.height,
     onComplete: (height, changes) => {
       heads.complete(height);
@@ -109,25 +119,27 @@ export function openHere(
   });
   const heads = new Heads(network, archive.checkpoints(), content.height);
   const files = new FileIndex({
-    ...{ state, archive, lists: fetcher.lists },
+    state,
+    archive,
+    lists: fetcher.lists,
     isStopped: () => news.isClosed,
     complete: () => content.height,
   });
-  const feed = new MessageFeed({ store, archive, news, next: of.messages });
+  const feed = new MessageFeed({ store, archive, news, next: options.messages });
   const follow = new Follow({ network, batches, heads, news });
-  const end: Here["end"] = (error) => endHost(error, of);
-  const trust = { network: of.newest, verifier };
+  const end: Here["end"] = (error) => terminateHost(error, options);
+  const trust = { network: options.newest, verifier };
   const skips = new SkipKeeper({
     known: store.skips,
     archive,
-    sources: of.sources,
+    sources: options.sources,
     trust,
     onError: end,
   });
   return {
     network,
-    newest: of.newest,
-    sources: of.sources,
+    newest: options.newest,
+    sources: options.sources,
     store,
     archive,
     news,
@@ -149,20 +161,20 @@ export function openHere(
   };
 }
 
-async function endHost(
+async function terminateHost(
   error: unknown,
   { store, fatal }: { readonly store: HostStore; readonly fatal: (error: unknown) => void },
 ): Promise<void> {
-  // A damaged state says nothing about log and guard, and those decide whether this host may sign.
+  // A damaged state implies nothing about the write-ahead log and the guard, which decide whether this host may sign.
   if (error instanceof StorageError && error.code !== "STORAGE_STATE_CORRUPT")
     await store.markFailed(error.message);
   fatal(error);
 }
 
-const upstreamOf = ({ upstream }: Present): readonly string[] =>
+const upstreamList = ({ upstream }: RoleView): readonly string[] =>
   upstream === undefined ? [] : [upstream];
 
-/** What a machine reads during execution: the state store, and cached change lists. */
+/** What a state machine reads during execution: the state store, and cached change lists. */
 export function viewOf({ store, fetcher }: Pick<Here, "store" | "fetcher">): MirrorView {
   return {
     get: (key) => store.state.get(key),
@@ -171,7 +183,7 @@ export function viewOf({ store, fetcher }: Pick<Here, "store" | "fetcher">): Mir
   };
 }
 
-/** Stores the founding document of a group, and tells whoever waits for news. */
+/** Stores the founding document of a group, and wakes the waiters. */
 export function rememberSplit(
   { store, news }: Pick<Here, "store" | "news">,
   wire: Uint8Array,
@@ -179,7 +191,7 @@ export function rememberSplit(
   if (keepSplit(store.state, wire)) news.notify();
 }
 
-/** Ends everything that waits or fetches. Clients that wait for the place of their messages keep waiting. */
+/** Cancels all waits and fetches of an epoch. Clients that wait for the position of their messages keep waiting. */
 export function leave({ fetcher, news }: Pick<Here, "fetcher" | "news">): void {
   fetcher.stop();
   news.close();

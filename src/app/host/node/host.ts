@@ -19,7 +19,7 @@ import type { EpochHost } from "./roles.ts";
 export interface RunningNode {
   readonly http: string;
   readonly admin: string;
-  /** Returns what `status.json` says. */
+  /** Returns the content of `status.json`. */
   status(): HostStatus;
   /**
    * Resolves with the reason when the host cannot continue: a storage error, a broken invariant, or a split that it
@@ -38,43 +38,43 @@ export function startNode(directory: string): Promise<RunningNode> {
   return startNodeWithin(directory, outside);
 }
 
-/** Does the same, with replacements for what {@link Outside} names. */
-export async function startNodeWithin(directory: string, around: Outside): Promise<RunningNode> {
-  const base = await openBase(directory, around);
+/** Like {@link startNode}, with replacements for the {@link HostPorts}. */
+export async function startNodeWithin(directory: string, ports: Outside): Promise<RunningNode> {
+  const context = await openBase(directory, ports);
   try {
-    return await new Host(base, around).start();
+    return await new Host(context, ports).start();
   } catch (error) {
-    throw listenErrorOf(error, base.config, homeOf(directory).configFile);
+    throw explainListenError(error, context.config, homeOf(directory).configFile);
   }
 }
 
-/** A host over all its epochs: servers and disk stay open while the parts behind them are replaced. */
+/** A host across all its epochs: servers and disk stay open while the services behind them are replaced. */
 class Host {
-  readonly #base: Base;
-  readonly #around: Outside;
+  readonly #context: Base;
+  readonly #ports: Outside;
   readonly #services = new Supervisor();
-  /** Takes updates from publishers while this host is a writer. An update may stay open until a later epoch. */
-  readonly #desk: Desk;
+  /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
+  readonly #uploads: Desk;
   readonly failed: Promise<Error>;
-  #report: (error: Error) => void = () => undefined;
+  #reportFailure: (error: Error) => void = () => undefined;
   #epoch: Epoch | undefined;
   #store: HostStore | undefined;
-  /** The change of epochs in progress. */
-  #moving: Promise<void> | undefined;
-  /** Whether an end was reported that is not handled yet. */
-  #isMoveDue = false;
+  /** The epoch change in progress. */
+  #advancing: Promise<void> | undefined;
+  /** Whether the end of an epoch was reported and is not handled yet. */
+  #isAdvanceDue = false;
   #isStopped = false;
   /**
-   * The start of the parts for the present epoch. If that epoch turns out to be over, the host leaves it only after the
-   * start.
+   * The start of the current epoch's services. If that epoch turns out to be over, the host leaves it only after they
+   * have started.
    */
-  #beginning: Promise<void> = Promise.resolve();
+  #starting: Promise<void> = Promise.resolve();
 
-  constructor(base: Base, around: Outside) {
-    this.#base = base;
-    this.#around = around;
-    this.#desk = new Desk(base.verifier, () => {
-      const { storage, writer } = this.#now;
+  constructor(context: Base, ports: Outside) {
+    this.#context = context;
+    this.#ports = ports;
+    this.#uploads = new Desk(context.verifier, () => {
+      const { storage, writer } = this.#current;
       const { network, store, fetcher, intake } = storage;
       const { lists } = fetcher;
       return {
@@ -82,32 +82,32 @@ class Host {
         blobs: store.blobs,
         intake,
         lists,
-        writer: defined(writer, "a writer has a desk"),
+        writer: defined(writer, "only a writer accepts uploads"),
       };
     });
     this.failed = new Promise((resolve) => {
-      this.#report = resolve;
+      this.#reportFailure = resolve;
     });
   }
 
-  get #now(): Epoch {
+  get #current(): Epoch {
     if (this.#epoch === undefined) throw new CodedError("INTERNAL", "the host has not started");
     return this.#epoch;
   }
 
   async start(): Promise<RunningNode> {
-    const { registers, neighbours, config, log } = this.#base;
+    const { registers, neighbours, config, log } = this.#context;
     const { listen, proxies } = config.http;
-    const gateway = serverOf(() =>
-      this.#around.openGateway(() => this.#now.served, splitEndpoint(listen), proxies),
+    const gateway = serverService(() =>
+      this.#ports.openGateway(() => this.#current.served, splitEndpoint(listen), proxies),
     );
-    const admin = serverOf(() => openAdmin(this.#base, () => this.#now));
+    const admin = serverService(() => openAdmin(this.#context, () => this.#current));
     const urls = (): Pick<RunningNode, "http" | "admin"> => ({
-      http: urlOf(listen, gateway.port),
-      admin: urlOf(config.admin.listen, admin.port),
+      http: httpUrl(listen, gateway.port),
+      admin: httpUrl(config.admin.listen, admin.port),
     });
     this.#services.add(
-      { stop: () => this.#base.release() },
+      { stop: () => this.#context.release() },
       {
         start: async () => {
           this.#epoch = await this.#open();
@@ -116,26 +116,28 @@ class Host {
       },
       registers,
       gateway,
-      // Answers the clients that still wait, before the gateway closes.
+      // Responds to the clients that still wait, before the gateway closes.
       {
         stop: () => {
           if (this.#epoch !== undefined) leave(this.#epoch.storage);
-          this.#base.tickets.stop();
+          this.#context.tickets.stop();
         },
       },
       admin,
       ...(config.time.listen === undefined
         ? []
-        : [new TimePort({ nodeKey: this.#base.nodeKey, at: splitEndpoint(config.time.listen) })]),
-      { start: () => this.#begin([]), stop: () => this.#epoch?.running.stop() },
+        : [
+            new TimePort({ nodeKey: this.#context.nodeKey, at: splitEndpoint(config.time.listen) }),
+          ]),
+      { start: () => this.#startEpoch([]), stop: () => this.#epoch?.running.stop() },
       {
         start: () => neighbours.start(offeredUrl(config.http, urls().http)),
         stop: () => neighbours.stop(),
       },
     );
-    this.#beginning = this.#services.start();
-    await this.#beginning;
-    const { network, heads } = this.#now.storage;
+    this.#starting = this.#services.start();
+    await this.#starting;
+    const { network, heads } = this.#current.storage;
     const { group, epoch } = network;
     log.info(
       {
@@ -149,17 +151,22 @@ class Host {
       "host started",
     );
     const { failed } = this;
-    return { ...urls(), status: () => this.#now.served.status(), failed, stop: () => this.stop() };
+    return {
+      ...urls(),
+      status: () => this.#current.served.status(),
+      failed,
+      stop: () => this.stop(),
+    };
   }
 
   #open(): Promise<Epoch> {
     const host: EpochHost = {
-      ...this.#base,
-      desk: this.#desk,
+      ...this.#context,
+      desk: this.#uploads,
       fatal: (error) => this.#fatal(error),
-      moveOn: () => this.#moveOn(),
+      moveOn: () => this.#advance(),
     };
-    return openEpoch(host, this.#around, {
+    return openEpoch(host, this.#ports, {
       before: this.#store,
       onStore: (store) => {
         this.#store = store;
@@ -167,68 +174,73 @@ class Host {
     });
   }
 
-  /** Starts the parts for the present epoch. `left`: submissions that the epoch before did not order. */
-  async #begin(left: readonly Submission[]): Promise<void> {
-    const epoch = this.#now;
+  /** Starts the services of the current epoch. `unordered`: submissions that the previous epoch did not order. */
+  async #startEpoch(unordered: readonly Submission[]): Promise<void> {
+    const epoch = this.#current;
     await epoch.running.start();
-    epoch.writer?.resubmit(left);
-    for (const split of splitsIn(this.#base.genesisText)) rememberSplit(epoch.storage, split);
+    epoch.writer?.resubmit(unordered);
+    for (const split of splitsIn(this.#context.genesisText)) rememberSplit(epoch.storage, split);
   }
 
   #fatal(error: unknown): void {
-    this.#base.log.error({ reason: String(error) }, "the host cannot continue");
-    this.#report(error instanceof Error ? error : new CodedError("INTERNAL", String(error)));
+    this.#context.log.error({ reason: String(error) }, "the host cannot continue");
+    this.#reportFailure(error instanceof Error ? error : new CodedError("INTERNAL", String(error)));
   }
 
   /** Leaves an epoch that is over. */
-  #moveOn(): void {
-    this.#isMoveDue = true;
-    this.#moving ??= this.#move().finally(() => {
-      this.#moving = undefined;
+  #advance(): void {
+    this.#isAdvanceDue = true;
+    this.#advancing ??= this.#advanceWhileDue().finally(() => {
+      this.#advancing = undefined;
     });
   }
 
-  async #move(): Promise<void> {
+  async #advanceWhileDue(): Promise<void> {
     try {
-      while (this.#isMoveDue) {
-        // The code that reported the end may still be at work.
-        await Promise.all([this.#beginning, new Promise(setImmediate)]);
-        this.#isMoveDue = false;
+      while (this.#isAdvanceDue) {
+        // The code that reported the end may still be running.
+        await Promise.all([this.#starting, new Promise(setImmediate)]);
+        this.#isAdvanceDue = false;
         if (this.#isStopped) return;
-        await this.#moveOnce();
+        await this.#changeEpoch();
       }
     } catch (error) {
       this.#fatal(error);
     }
   }
 
-  async #moveOnce(): Promise<void> {
-    const before = this.#now;
-    await before.running.stop();
-    const left = before.writer?.outstanding ?? [];
+  async #changeEpoch(): Promise<void> {
+    const previous = this.#current;
+    await previous.running.stop();
+    const unordered = previous.writer?.outstanding ?? [];
     // If this host left the epoch before its end, submissions may be ordered without its knowledge. Submitting them
     // again could order them twice.
-    const isWhole = before.role.state.membership.next !== undefined;
+    const sawEpochEnd = previous.role.state.membership.next !== undefined;
     this.#epoch = await this.#open();
-    const { storage, writer } = this.#now;
-    const kept = isWhole && writer !== undefined ? left : [];
-    this.#base.tickets.stop(new Set(kept.map(({ ticket }) => ticket)));
+    const { storage, writer } = this.#current;
+    const resubmitted = sawEpochEnd && writer !== undefined ? unordered : [];
+    this.#context.tickets.stop(new Set(resubmitted.map(({ ticket }) => ticket)));
     if (this.#isStopped) return;
-    this.#beginning = this.#begin(kept);
-    await this.#beginning;
+    this.#starting = this.#startEpoch(resubmitted);
+    await this.#starting;
     const role = writer === undefined ? "follower" : "writer";
-    this.#base.log.info({ epoch: storage.network.epoch, role }, "the host continues in this epoch");
+    this.#context.log.info(
+      { epoch: storage.network.epoch, role },
+      "the host continues in this epoch",
+    );
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#moving;
+    await this.#advancing;
     await this.#services.stop();
   }
 }
 
 /** A server that opens when the host starts. */
-function serverOf(open: () => ReturnType<typeof openAdmin>): Service & { readonly port: number } {
+function serverService(
+  open: () => ReturnType<typeof openAdmin>,
+): Service & { readonly port: number } {
   let opened: Awaited<ReturnType<typeof openAdmin>> | undefined;
   return {
     get port(): number {
@@ -242,18 +254,18 @@ function serverOf(open: () => ReturnType<typeof openAdmin>): Service & { readonl
 }
 
 /**
- * Turns a failure to listen into an error that names the config: the address is wrong, or another program uses the
- * port.
+ * Turns a failure to listen into an error that names the configuration: the address is wrong, or another program uses
+ * the port.
  */
-function listenErrorOf(error: unknown, config: Config, configFile: string): unknown {
+function explainListenError(error: unknown, config: Config, configFile: string): unknown {
   const { syscall, port } = error as { syscall?: unknown; port?: unknown };
   if (!(error instanceof Error) || !["listen", "bind", "getaddrinfo"].includes(String(syscall)))
     return error;
   const { http, net, admin, time } = config;
-  const at = Object.entries({ http, net, admin, time }).find(
+  const section = Object.entries({ http, net, admin, time }).find(
     ([, { listen }]) => listen !== undefined && splitEndpoint(listen).port === port,
   );
-  const where = at === undefined ? "the listen addresses" : `[${at[0]}] listen`;
+  const where = section === undefined ? "the listen addresses" : `[${section[0]}] listen`;
   return new ConfigError(
     "LISTEN_FAILED",
     `cannot listen (${error.message}); check ${where} in ${configFile}, and whether another program, or another host, uses the port`,
@@ -261,15 +273,14 @@ function listenErrorOf(error: unknown, config: Config, configFile: string): unkn
 }
 
 /**
- * URL at which others reach this host; `undefined` if it listens on all addresses and the settings name no external
- * URL.
+ * URL at which others reach this host; `undefined` if it listens on all addresses and no external URL is configured.
  */
-function offeredUrl({ listen, external }: Config["http"], listens: string): string | undefined {
+function offeredUrl({ listen, external }: Config["http"], listenUrl: string): string | undefined {
   if (external !== undefined) return external.replace(/\/+$/, "");
-  return isAnyAddress(splitEndpoint(listen).host) ? undefined : listens;
+  return isAnyAddress(splitEndpoint(listen).host) ? undefined : listenUrl;
 }
 
-function urlOf(endpoint: string, port: number): string {
+function httpUrl(endpoint: string, port: number): string {
   const { host } = splitEndpoint(endpoint);
   return `http://${host.includes(":") ? `[${host}]` : host}:${port}`;
 }

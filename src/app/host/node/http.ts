@@ -20,7 +20,7 @@ import { type OwnRegisters, registerRoutes } from "../register-service/index.ts"
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature, features } from "./features.ts";
 
-/** A host in one epoch, as its public HTTP service sees it. */
+/** A host in one epoch, as its public HTTP server sees it. */
 export interface Served extends GatewayHost {
   readonly use: FeatureLookup;
   readonly registers: OwnRegisters;
@@ -29,29 +29,29 @@ export interface Served extends GatewayHost {
 }
 
 /**
- * Opens the public HTTP service: this is the list of all its routes. `now` returns the host in its present epoch. A
- * handler calls it first, and again after every wait.
+ * Opens the public HTTP server with the core routes and those of all features. `current` returns the host in its
+ * current epoch. A handler calls it first, and again after every wait.
  */
 export async function openGateway(
-  now: () => Served,
+  current: () => Served,
   listen: { readonly host: string; readonly port: number },
   proxies: readonly string[] = [],
 ): Promise<{ readonly server: FastifyInstance; readonly port: number }> {
   const server = configureServer(proxies);
-  hostRoutes(server, now);
-  logRoutes(server, now);
-  skipRoute(server, now);
-  blobRoutes(server, now);
-  messageRoutes(server, now);
-  eventsRoute(server, now);
-  mirrorPages(server, now);
+  hostRoutes(server, current);
+  logRoutes(server, current);
+  skipRoute(server, current);
+  blobRoutes(server, current);
+  messageRoutes(server, current);
+  eventsRoute(server, current);
+  mirrorPages(server, current);
   consolePage(server);
-  for (const feature of features) feature.routes?.(server, () => now().use(feature));
-  registerRoutes(server, () => now().registers);
-  neighbourRoutes(server, () => now().neighbours);
-  filePlacesRoute(server, () => now().files);
-  treeRoutes(server, now, (exchange, answer) =>
-    signAnswer({ ...exchange, by: now().use(accountabilityFeature).possession }, answer),
+  for (const feature of features) feature.routes?.(server, () => current().use(feature));
+  registerRoutes(server, () => current().registers);
+  neighbourRoutes(server, () => current().neighbours);
+  filePlacesRoute(server, () => current().files);
+  treeRoutes(server, current, (exchange, response) =>
+    signAnswer({ ...exchange, by: current().use(accountabilityFeature).possession }, response),
   );
   return { server, port: await listenOn(server, listen) };
 }

@@ -1,3 +1,12 @@
+/**
+ * Wiring and life cycle of a host. Start with `host.ts`: it moves from epoch to epoch while its servers stay open.
+ *
+ * `epoch.ts` assembles one epoch from `HostContext` (what outlives the epoch), `EpochStorage` (what is stored, fetched and
+ * served in it) and a role (`roles.ts`, `writer.ts`, `reader.ts`). `features.ts` lists all other services with their
+ * routes; add a new one there. `http.ts` opens the public port, whose routes see a `GatewayContext`, and `admin.ts` the
+ * operator's port. `HostPorts` has the connections to other hosts and opens the state store, so tests can replace both.
+ */
+
 export { checkRoleKeys, SplitReachedError } from "../committee/index.ts";
 export type { CollectionReport } from "../retention/index.ts";
 export { blobsOf } from "./bucket.ts";

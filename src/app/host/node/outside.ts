@@ -5,18 +5,18 @@ import type { HostStoreParts } from "../store/index.ts";
 import { openGateway } from "./http.ts";
 
 /**
- * A host's connections to others, and how it opens its state. Tests and exercises put something in between and leave
- * the host unmodified.
+ * A host's connections to other hosts, and how it opens its state store. Tests and fault injection wrap these, and
+ * leave the host unmodified.
  */
 export interface Outside {
   readonly openGateway: typeof openGateway;
   readonly openLinks: typeof openLinks;
-  /** Decides from which hosts a reader gets news. */
+  /** Decides from which hosts a reader gets new commits. */
   readonly broadcast: (options: BroadcastOptions) => Broadcast;
   readonly openState: HostStoreParts["openState"];
 }
 
-/** The real ones. */
+/** The real implementations. */
 export const outside: Outside = {
   openGateway,
   openLinks,

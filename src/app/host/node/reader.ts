@@ -24,22 +24,22 @@ import { SharedEffects } from "./effects.ts";
 import { type Here, rememberSplit } from "./here.ts";
 import { systemClock } from "./system-clock.ts";
 
-/** Accepted updates are prefetched while the order's clock is at most this far behind, milliseconds. */
-const newsMs = 60_000;
+/** Accepted updates are prefetched while order time is at most this far behind, milliseconds. */
+const prefetchLagMaxMs = 60_000;
 
-/** Runs a reader: it asks sources for news, verifies and executes them, and serves the result. */
+/** Runs a reader: requests new commits from its sources, verifies and executes them, and serves the result. */
 export class Reader implements ReaderRole, Service {
-  readonly #here: Here;
+  readonly #storage: Here;
   readonly #machine: FollowerHost;
   readonly #shared: SharedEffects;
   /** Bound: the configured sources; constant. */
   readonly #sources: readonly string[];
   readonly #broadcast: Broadcast;
-  readonly #asker: NewsAsker;
+  readonly #poller: NewsAsker;
   readonly #verifier: Verifier;
   readonly #newest: Network;
-  readonly #reach: Reach | undefined;
-  readonly #moveOn: () => void;
+  readonly #ssrfGuard: Reach | undefined;
+  readonly #advanceEpoch: () => void;
   /**
    * Groups that split from the followed one → their members and identity, as text. Bound: one per founded group, at
    * most the committee size: each group needs an honest member, which joins only one.
@@ -48,29 +48,29 @@ export class Reader implements ReaderRole, Service {
   readonly #opinions: SourceOpinions;
   readonly #loop: HostLoop<FollowerInput, FollowerEffect>;
   /**
-   * Source → resolves once its answer is processed. Bound: the *f* + 1 sources that are asked at once; an answer is
-   * removed once it is processed.
+   * Source → callback for when its response is processed. Bound: the *f* + 1 sources that are queried at once; an entry
+   * is removed once its response is processed.
    */
-  readonly #taking = new Map<string, (taken: Result<void>) => void>();
+  readonly #processing = new Map<string, (result: Result<void>) => void>();
   #upstream: string | undefined;
-  /** Whether the machine has started. Other hosts may announce news before that. */
+  /** Whether the state machine has started. Other hosts may announce new commits before that. */
   #isStarted = false;
-  /** Whether requests for news pause, because a snapshot may bring this host further. */
+  /** Whether requests for new commits are paused, because a state snapshot may take this host further. */
   isPaused = false;
   /**
    * Configured sources that no longer have the batches that this host needs next. Bound: the configured sources;
-   * cleared by the next answer with news.
+   * cleared by the next response with new commits.
    */
   readonly #withoutHistory = new Set<string>();
   /** Configured sources that had nothing newer. Bound: the configured sources. */
-  readonly #saidNothing = new Set<string>();
+  readonly #withoutNewCommits = new Set<string>();
   #problem: string | undefined;
   #halted: string | undefined;
   #upgradeRequired: Fault | undefined;
-  readonly #inLine = new FairQueue<PublicKey>(broughtBytesMax);
+  readonly #prefetchQueue = new FairQueue<PublicKey>(broughtBytesMax);
 
   constructor(
-    here: Here,
+    storage: Here,
     options: {
       readonly machine: FollowerHost;
       readonly sources: readonly string[];
@@ -83,54 +83,54 @@ export class Reader implements ReaderRole, Service {
       readonly moveOn: () => void;
     },
   ) {
-    this.#moveOn = options.moveOn;
+    this.#advanceEpoch = options.moveOn;
     this.#newest = options.newest;
-    this.#here = here;
+    this.#storage = storage;
     this.#machine = options.machine;
-    this.#shared = new SharedEffects(here, this);
+    this.#shared = new SharedEffects(storage, this);
     this.#sources = options.sources;
-    this.#opinions = new SourceOpinions(options.sources, (source) => !here.isTrusted(source));
+    this.#opinions = new SourceOpinions(options.sources, (source) => !storage.isTrusted(source));
     this.#verifier = options.verifier;
     this.#loop = new HostLoop({
       host: options.machine,
-      store: here.store,
+      store: storage.store,
       clock: systemClock,
       perform: (effect) => this.#perform(effect),
-      synced: (seconds) => here.metrics.syncSeconds.observe(seconds),
+      synced: (seconds) => storage.metrics.syncSeconds.observe(seconds),
       onFatal: async (error) => {
-        this.#asker.abort();
-        await here.end(error);
+        this.#poller.abort();
+        await storage.end(error);
       },
     });
     const { neighbours } = options;
-    this.#reach = neighbours?.reach;
+    this.#ssrfGuard = neighbours?.reach;
     this.#broadcast = options.broadcast({
       anchors: options.sources,
       neighbours: () => neighbours?.urls ?? [],
-      isTrusted: here.isTrusted,
+      isTrusted: storage.isTrusted,
       onMisled: () => neighbours?.renew(),
       random: new Prng(Math.floor(Math.random() * 2 ** 32)),
-      // One more than may lie or hang, so that one of them answers.
-      atOnce: here.network.faults.f + 1,
+      // One more than may be faulty, so that at least one of them responds.
+      atOnce: storage.network.faults.f + 1,
     });
-    this.#asker = new NewsAsker({
+    this.#poller = new NewsAsker({
       broadcast: this.#broadcast,
-      taker: this.#taker,
-      log: here.log,
+      taker: this.#responseHandler,
+      log: storage.log,
       neighbours,
     });
   }
 
-  /** Sources that this reader follows. The first one sends news, the others only announce them. */
+  /** Sources that this reader follows. The first one sends new commits; the others only announce them. */
   get followed(): readonly string[] {
     return this.#broadcast.followed;
   }
 
-  /** Takes a host's report of how far it is. If the operator chose the sources, it is not followed for that. */
+  /** Handles a host's report of its progress. It is ignored if the operator configured the sources. */
   heard(url: string, progress: Progress): void {
-    if (this.#reach === undefined) return;
+    if (this.#ssrfGuard === undefined) return;
     this.#broadcast.heard(url, progress, Date.now());
-    this.#asker.look();
+    this.#poller.look();
   }
 
   get state(): MirrorState {
@@ -145,9 +145,9 @@ export class Reader implements ReaderRole, Service {
     return this.#halted ?? this.#problem;
   }
 
-  /** Stops asking for news, and shows `why` as the problem. */
-  halt(why: string): void {
-    this.#halted = why;
+  /** Stops requesting new commits, and reports `reason` as the problem. */
+  halt(reason: string): void {
+    this.#halted = reason;
   }
 
   get upgradeRequired(): Fault | undefined {
@@ -157,7 +157,7 @@ export class Reader implements ReaderRole, Service {
   requireUpgrade(fault: Fault): void {
     this.#upgradeRequired = fault;
     this.halt(`${fault.detail} (${fault.code})`);
-    this.#here.log.error(
+    this.#storage.log.error(
       { code: fault.code, reason: fault.detail },
       "this host executes nothing more, and keeps serving what it has",
     );
@@ -169,8 +169,8 @@ export class Reader implements ReaderRole, Service {
 
   /** Whether the next batches are no longer available: f+1 sources say so, and one of them is honest. */
   get isHistoryGone(): boolean {
-    const enough = Math.min(this.#sources.length, this.#here.network.faults.f + 1);
-    return this.#withoutHistory.size >= enough;
+    const needed = Math.min(this.#sources.length, this.#storage.network.faults.f + 1);
+    return this.#withoutHistory.size >= needed;
   }
 
   changesHere(): void {
@@ -179,15 +179,15 @@ export class Reader implements ReaderRole, Service {
 
   /** Prefetches the content of an accepted update while the writers fetch it. A reader orders nothing itself. */
   onAccepted({ update, author }: Extract<MirrorEvent, { type: "accepted" }>): void {
-    const { content, errands, fetcher } = this.#here;
+    const { content, errands, fetcher } = this.#storage;
     const { id, record } = update;
-    // An embargo released it, whose content is here.
+    // An embargo released the update, so its content is already stored.
     if (author === undefined) return;
     // While a reader catches up, an accepted update was published long ago, and its content may be gone.
-    if (Date.now() > this.state.tsMs + newsMs) return;
+    if (Date.now() > this.state.tsMs + prefetchLagMaxMs) return;
     const isWanted = (): boolean => this.state.pending.has(id);
-    void this.#inLine.run(record.publisher, record.changes.bytes + 1, () =>
-      errands.run("fetch ahead", async () => {
+    void this.#prefetchQueue.run(record.publisher, record.changes.bytes + 1, () =>
+      errands.run("prefetch an update", async () => {
         const before = content.before(this.state.trees);
         const { holding } = content.retainer;
         const need: Need = (tree, path) => (holding.has(tree, path) ? "yes" : "no");
@@ -218,34 +218,34 @@ export class Reader implements ReaderRole, Service {
   }
 
   onComplete(): void {
-    this.#showOlder();
+    this.#serveOlderCheckpoint();
   }
 
   onEpoch(): void {
-    if (this.#asker.signal.aborted) return;
+    if (this.#poller.signal.aborted) return;
     if (this.#isOver) this.#advance();
   }
 
   get #isOver(): boolean {
-    return this.#here.heads.isOver(this.state);
+    return this.#storage.heads.isOver(this.state);
   }
 
   #advance(): void {
-    this.#asker.abort();
-    this.#moveOn();
+    this.#poller.abort();
+    this.#advanceEpoch();
   }
 
   start(): void {
-    this.#here.unsealer.resume(this.state);
+    this.#storage.unsealer.resume(this.state);
     this.#loop.push({ type: "start" });
     this.#isStarted = true;
-    this.#asker.look();
+    this.#poller.look();
   }
 
   async stop(): Promise<void> {
-    this.#asker.abort();
-    for (const taken of this.#taking.values()) taken(ok(undefined));
-    await this.#asker.stop();
+    this.#poller.abort();
+    for (const resolve of this.#processing.values()) resolve(ok(undefined));
+    await this.#poller.stop();
     await this.#loop.stop();
   }
 
@@ -254,19 +254,19 @@ export class Reader implements ReaderRole, Service {
       case "batches-needed":
         return this.#readBack(effect);
       case "news-taken":
-        return this.#taken(effect.source, effect.fault);
+        return this.#onProcessed(effect.source, effect.fault);
       case "certified":
         this.#shared.perform(effect);
-        // After all effects of this turn.
+        // Deferred until all effects of this loop iteration are performed.
         queueMicrotask(() => this.#endIfReached());
-        return this.#showOlder();
+        return this.#serveOlderCheckpoint();
       default:
         return this.#shared.perform(effect);
     }
   }
 
   #readBack(range: { readonly after: number; readonly until: number }): void {
-    void readBack(this.#here, range).then((batches) =>
+    void readBack(this.#storage, range).then((batches) =>
       this.#loop.push({ type: "batches", batches }),
     );
   }
@@ -274,11 +274,11 @@ export class Reader implements ReaderRole, Service {
   // ── following ──
 
   /**
-   * How far this reader is. A checkpoint that it received and cannot compare yet counts: it need not be requested
-   * again.
+   * This reader's progress. It includes a checkpoint that was received and cannot be compared yet, so that it is not
+   * requested again.
    */
   get progress(): Progress {
-    const { heads, network } = this.#here;
+    const { heads, network } = this.#storage;
     const compared = { size: heads.newest?.due.size ?? 0, leaseS: heads.leaseS };
     const { waiting, lastCommit } = this.#machine;
     const { size, leaseS } =
@@ -286,15 +286,15 @@ export class Reader implements ReaderRole, Service {
     return { epoch: network.epoch, commit: lastCommit.index, size, leaseS };
   }
 
-  get #taker(): NewsTaker {
+  get #responseHandler(): NewsTaker {
     const reader = this;
     return {
-      protocol: this.#here.network.consensus,
+      protocol: this.#storage.network.consensus,
       get progress() {
         return reader.progress;
       },
       get stage() {
-        return reader.#stage;
+        return reader.#stageQuery;
       },
       get mayAsk() {
         return reader.#isStarted && !reader.isPaused && reader.#halted === undefined;
@@ -305,43 +305,45 @@ export class Reader implements ReaderRole, Service {
       get isBehind() {
         return reader.#machine.isBehind;
       },
-      take: (source, news) => this.#take(source, news),
-      onNothing: (source) => this.#sawNothing(source),
+      take: (source, news) => this.#process(source, news),
+      onNothing: (source) => this.#onUpToDate(source),
       onSilence: async (source, error) => {
         this.#opinions.silent(source, error);
         if (!(error instanceof ServerError)) return;
-        await this.#onRefusal(source, error.code).catch((reason) => this.#here.end(reason));
+        await this.#onRefusal(source, error.code).catch((reason) => this.#storage.end(reason));
       },
-      onFalse: (source, fault) => this.#blame(source, fault),
+      onFalse: (source, fault) => this.#onInvalidResponse(source, fault),
       onNobody: () => {
-        if (this.#opinions.isForsaken && !this.isPaused) this.#problem ??= "no source answers";
+        if (this.#opinions.isForsaken && !this.isPaused) this.#problem ??= "no source responds";
         this.#problem = this.#splitNote ?? this.#problem;
       },
     };
   }
 
   async #onRefusal(source: string, code: string): Promise<void> {
-    if (code === "OTHER_GROUP") await this.#seeSplit(source);
-    if (code === "OTHER_EPOCH") await this.#seeEpochs(source);
+    if (code === "OTHER_GROUP") await this.#fetchSplits(source);
+    if (code === "OTHER_EPOCH") await this.#fetchHops(source);
     if (code === "HISTORY_GONE" && this.#sources.includes(source)) this.#withoutHistory.add(source);
   }
 
-  /** Asks a source that claims a later epoch for the hops there, and moves on if they verify. */
-  async #seeEpochs(source: string): Promise<void> {
+  /** Fetches the hops (epoch-change proofs) from a source that claims a later epoch, and advances if they verify. */
+  async #fetchHops(source: string): Promise<void> {
     const trust = { network: this.#newest, verifier: this.#verifier };
-    const { signal } = this.#asker;
-    const found = await hopsFrom(source, trust, { signal, reach: this.#reach }).catch(() => []);
+    const { signal } = this.#poller;
+    const hops = await hopsFrom(source, trust, { signal, reach: this.#ssrfGuard }).catch(() => []);
     if (signal.aborted) return;
-    if (storeHops(found, { ...this.#here, verifier: this.#verifier })) this.#advance();
+    if (storeHops(hops, { ...this.#storage, verifier: this.#verifier })) this.#advance();
   }
 
-  /** Asks a source that follows another group for the founding documents of splits, and keeps those that verify. */
-  async #seeSplit(source: string): Promise<void> {
-    const { network } = this.#here;
-    const [verifier, reach, { signal }] = [this.#verifier, this.#reach, this.#asker];
-    for (const found of await groupsAt(source, { network, verifier, reach, signal })) {
-      const { group, members, wire } = found;
-      rememberSplit(this.#here, wire);
+  /**
+   * Fetches the founding documents of splits from a source that follows another group, and stores those that verify.
+   */
+  async #fetchSplits(source: string): Promise<void> {
+    const { network } = this.#storage;
+    const [verifier, reach, { signal }] = [this.#verifier, this.#ssrfGuard, this.#poller];
+    for (const split of await groupsAt(source, { network, verifier, reach, signal })) {
+      const { group, members, wire } = split;
+      rememberSplit(this.#storage, wire);
       const names = members.map((author) => network.writers[author]?.name);
       this.#splits.set(group, `${names.join(", ")}: ${group.slice(0, 16)}`);
     }
@@ -358,18 +360,18 @@ export class Reader implements ReaderRole, Service {
     return this.#opinions.rows();
   }
 
-  get #stage(): string {
-    const { group, epoch } = this.#here.network;
+  get #stageQuery(): string {
+    const { group, epoch } = this.#storage.network;
     const known = this.#newest.group === group ? this.#newest.epoch : epoch;
     return `group=${group}&epoch=${epoch}&known=${known}`;
   }
 
   /** While content is behind the newest checkpoint, serves an older checkpoint whose content is complete. */
-  #showOlder(): void {
+  #serveOlderCheckpoint(): void {
     const source = this.#upstream;
     if (source === undefined) return;
-    const { archive, heads, end } = this.#here;
-    void olderHead(this.#here, source, { verifier: this.#verifier, reach: this.#reach })
+    const { archive, heads, end } = this.#storage;
+    void olderHead(this.#storage, source, { verifier: this.#verifier, reach: this.#ssrfGuard })
       .catch(() => undefined)
       .then((older) => {
         if (older === undefined) return;
@@ -379,56 +381,58 @@ export class Reader implements ReaderRole, Service {
       .catch(end);
   }
 
-  /** Processes an answer. Resolves once its records are durable and its effects performed. */
-  async #take(source: string, { range, note }: News): Promise<Result<void>> {
-    await this.#here.skips.beforeNews();
-    if (this.#asker.signal.aborted) return ok(undefined);
-    const taken = new Promise<Result<void>>((done) => this.#taking.set(source, done));
+  /** Processes a response. Resolves once its records are durable and its effects performed. */
+  async #process(source: string, { range, note }: News): Promise<Result<void>> {
+    await this.#storage.skips.beforeNews();
+    if (this.#poller.signal.aborted) return ok(undefined);
+    const processed = new Promise<Result<void>>((resolve) => this.#processing.set(source, resolve));
     this.#loop.push({ type: "news", source, range, note: note ?? undefined });
-    return taken;
+    return processed;
   }
 
-  #taken(source: string, fault: Fault | undefined): void {
+  #onProcessed(source: string, fault: Fault | undefined): void {
     if (fault === undefined) {
       this.#withoutHistory.clear();
       this.#upstream = source;
-      this.#opinions.think(source, "ok", "answers verify");
+      this.#opinions.think(source, "ok", "its responses verify");
       this.#problem = undefined;
       this.#broadcast.advanced(this.progress);
     }
-    this.#taking.get(source)?.(fault === undefined ? ok(undefined) : { ok: false, error: fault });
-    this.#taking.delete(source);
+    this.#processing.get(source)?.(
+      fault === undefined ? ok(undefined) : { ok: false, error: fault },
+    );
+    this.#processing.delete(source);
   }
 
-  /** Moves on if nothing more follows here: to the next epoch, or to a group that split off. */
+  /** Advances if this epoch has no more batches: to the next epoch, or to a group that split off. */
   #endIfReached(): void {
-    if (!this.#machine.isAtEnd || this.#asker.signal.aborted) return;
-    const isSplit = !this.#isOver && this.#newest.group !== this.#here.network.group;
+    if (!this.#machine.isAtEnd || this.#poller.signal.aborted) return;
+    const isSplit = !this.#isOver && this.#newest.group !== this.#storage.network.group;
     if (!isSplit) return this.#advance();
-    this.#asker.abort();
-    void this.#here.end(new SplitReachedError());
+    this.#poller.abort();
+    void this.#storage.end(new SplitReachedError());
   }
 
   /** Counts the sources that have nothing newer. With f+1 of them one is honest, and the reader is ready. */
-  #sawNothing(source: string): void {
+  #onUpToDate(source: string): void {
     // Only configured sources count. All the others may belong to one attacker.
     if (!this.#sources.includes(source)) return;
-    this.#saidNothing.add(source);
-    const enough = Math.min(this.#sources.length, this.#here.network.faults.f + 1);
-    if (this.#saidNothing.size < enough) return;
+    this.#withoutNewCommits.add(source);
+    const needed = Math.min(this.#sources.length, this.#storage.network.faults.f + 1);
+    if (this.#withoutNewCommits.size < needed) return;
     this.#upstream ??= source;
     this.#opinions.think(source, "ok", "it has nothing newer");
     this.#problem = this.#splitNote;
   }
 
-  #blame(source: string, fault: Fault): void {
-    const { metrics } = this.#here;
+  #onInvalidResponse(source: string, fault: Fault): void {
+    const { metrics } = this.#storage;
     metrics.verifyFailures.inc({ peer: metrics.sources.of(source), kind: fault.code });
-    this.#here.log.warn(
+    this.#storage.log.warn(
       { source, code: fault.code, detail: fault.detail },
-      "follow: the source's answer does not verify",
+      "follow: the source's response does not verify",
     );
-    this.#opinions.think(source, "suspected", `its answer does not verify: ${fault.detail}`);
-    this.#problem = `${source} gave an answer that does not verify: ${fault.detail}`;
+    this.#opinions.think(source, "suspected", `its response does not verify: ${fault.detail}`);
+    this.#problem = `${source} sent a response that does not verify: ${fault.detail}`;
   }
 }

@@ -1,13 +1,19 @@
 import { isDeepStrictEqual } from "node:util";
 
-/** Makes a list anew after a while. An equal one stays the same object, so that answers that contain it stay valid. */
-export function remembered(forMs: number, make: () => readonly string[]): () => readonly string[] {
+/**
+ * Caches a list for `forMs`. A recomputed list that is equal stays the same object, so cached responses that contain it
+ * stay valid.
+ */
+export function remembered(
+  forMs: number,
+  compute: () => readonly string[],
+): () => readonly string[] {
   let [list, untilMs]: [readonly string[], number] = [[], Number.NEGATIVE_INFINITY];
   return () => {
     const nowMs = performance.now();
     if (nowMs < untilMs) return list;
-    const made = make();
-    if (!isDeepStrictEqual(made, list)) list = made;
+    const fresh = compute();
+    if (!isDeepStrictEqual(fresh, list)) list = fresh;
     untilMs = nowMs + forMs;
     return list;
   };

@@ -33,11 +33,10 @@ import { Writer } from "./writer.ts";
 export interface EpochHost extends Base {
   /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
   readonly desk: Desk;
-  /** Ends the host. */
+  /** Terminates the host. */
   readonly fatal: (error: unknown) => void;
   /**
-   * Has the host go on in the next epoch, or on the way there, without a restart: this one is over, or a later one is
-   * known.
+   * Moves the host to the next epoch, or towards it, without a restart: this epoch is over, or a later one is known.
    */
   readonly moveOn: () => void;
 }
@@ -89,23 +88,23 @@ export async function playWriter(
     verifier,
     machine: writerMachine({ host, storage }, { self, recovery, keys }),
     witness: new Witness({ config, store, dataDirectory, log }),
-    connect: (to) => openLinks(linkOptions({ host, storage }, self, to)),
+    connect: (target) => openLinks(linkOptions({ host, storage }, self, target)),
   });
   const deps = { ...storage, config, neighbours, nodeKey, verifier, writer };
   const splits = new SplitFollower({ ...deps, genesisFile, genesisText, fatal });
-  const end = new EpochEnd({ ...deps, keysDirectory, moveOn });
+  const epochEnd = new EpochEnd({ ...deps, keysDirectory, moveOn });
   const auditor = new Auditor({ ...deps, challenger: new Challenger(deps) });
   writer.events
     .on("split", (wire, isMine) => void splits.follow(wire, isMine))
-    .on("epoch", () => end.look())
+    .on("epoch", () => epochEnd.look())
     .on(
       "otherEpoch",
-      (peer) => void end.seekAt(defined(network.writers[peer], "a peer is a writer").http),
+      (peer) => void epochEnd.seekAt(defined(network.writers[peer], "a peer is a writer").http),
     )
     .on("complete", (changes) => void auditor.published(changes));
-  const heard: OpenRole["heard"] = (url, { epoch }) => end.heard(url, epoch);
-  // A mark beside the keys says that this host signs in this epoch. It must be durable before the first signature.
-  const mark: Service = {
+  const heard: OpenRole["heard"] = (url, { epoch }) => epochEnd.heard(url, epoch);
+  // A marker beside the keys records that this host signs in this epoch. It must be durable before the first signature.
+  const marker: Service = {
     start: async () => {
       const others = network.writers.filter(({ index }) => index !== self);
       if (network.epoch > 0)
@@ -121,17 +120,17 @@ export async function playWriter(
   };
   return {
     context: { role: writer, writer, reader: undefined },
-    services: [mark, writer, consents, splits, end, auditor],
+    services: [marker, writer, consents, splits, epochEnd, auditor],
     heard,
   };
 }
 
 function writerMachine(
   { host, storage }: RoleDeps,
-  by: { readonly self: Author; readonly recovery: HostRecovery; readonly keys: RoleKeys },
+  options: { readonly self: Author; readonly recovery: HostRecovery; readonly keys: RoleKeys },
 ): WriterHost {
   const { config, verifier, nodeKey } = host;
-  const { self, recovery, keys } = by;
+  const { self, recovery, keys } = options;
   return new WriterHost({
     network: storage.network,
     verifier,
@@ -141,7 +140,7 @@ function writerMachine(
     cosignSigner: sodiumSigner(keys.cosign),
     hostSigner: nodeKey.signer,
     view: viewOf(storage),
-    detector: detectorOf(config),
+    detector: detectorChoice(config),
     isPublishing: config.opinion.publish,
     pacing: {
       leaderTimeoutMs: config.consensus.leader_timeout_ms,
@@ -153,7 +152,7 @@ function writerMachine(
   });
 }
 
-function detectorOf({ opinion }: Config): DetectorChoice {
+function detectorChoice({ opinion }: Config): DetectorChoice {
   return {
     detector: opinion.detector,
     phi: opinion.phi,
@@ -182,7 +181,7 @@ function linkOptions(
       address,
     })),
     events: {
-      // Releases before 0.2.0 do not name themselves.
+      // Releases before 0.2.0 do not send their version.
       up: (peer, session, release = "0.1.0") => {
         if (release !== version)
           log.info({ peer: network.writers[peer]?.name, release }, "a peer runs another release");
@@ -210,7 +209,7 @@ export function playReader(
     readonly broadcast: Outside["broadcast"];
     /**
      * Administrators who refounded the network while its committee was alive. The host then serves what it has and
-     * follows nobody.
+     * follows no source.
      */
     readonly contested: readonly PublicKey[] | undefined;
   },
@@ -227,7 +226,7 @@ export function playReader(
     view: viewOf(storage),
     ...(until === undefined ? {} : { until }),
   });
-  const isFree = config.sync.from.length === 0;
+  const usesNeighbours = config.sync.from.length === 0;
   const reader = new Reader(storage, {
     machine,
     verifier,
@@ -235,16 +234,16 @@ export function playReader(
     newest,
     moveOn,
     sources,
-    neighbours: isFree ? neighbours : undefined,
+    neighbours: usesNeighbours ? neighbours : undefined,
   });
   if (contested !== undefined) reader.halt(whyContested(contested));
   if (unsupported !== undefined) reader.requireUpgrade(unsupported);
   const mayJoin = config.role === "writer" && unsupported === undefined;
-  const duties = mayJoin ? [new Joining({ ...storage, nodeKey, role: reader })] : [];
+  const joining = mayJoin ? [new Joining({ ...storage, nodeKey, role: reader })] : [];
   const heard: OpenRole["heard"] = (url, progress) => reader.heard(url, progress);
   return {
     context: { role: reader, writer: undefined, reader },
-    services: [reader, ...duties],
+    services: [reader, ...joining],
     heard,
   };
 }

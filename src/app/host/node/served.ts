@@ -16,13 +16,13 @@ import { remembered } from "./remembered.ts";
 import type { Basis } from "./roles.ts";
 import { statusOf } from "./status.ts";
 
-/** Creates what the HTTP service sees of a host in one epoch. */
+/** Creates the view that the HTTP server has of a host in one epoch. */
 export function servedBy(epoch: Basis, use: FeatureLookup): Served {
   const { storage, role, writer } = epoch;
   const { config, genesisText, registers } = epoch.host;
   const { network, archive, store, heads, feed, files, follow, news } = storage;
   const { evidence, mirrors } = use(accountabilityFeature);
-  const host: Served = {
+  const context: Served = {
     network,
     archive,
     genesisText,
@@ -31,7 +31,7 @@ export function servedBy(epoch: Basis, use: FeatureLookup): Served {
     evidence,
     mirrors,
     registers,
-    neighbours: neighboursOf(epoch),
+    neighbours: neighbourHost(epoch),
     files,
     appendBy: writer === undefined ? "nobody" : config.log.append,
     get head() {
@@ -47,22 +47,22 @@ export function servedBy(epoch: Basis, use: FeatureLookup): Served {
       return role.state.policy;
     },
     signedCheckpoint: () => signedCheckpointOf({ network, archive, role, state: store.state }),
-    ...treesOf(epoch),
-    duplicates: remembered(duplicatesForMs, () => {
-      // The answers count for the next requests.
+    ...treeAccess(epoch),
+    duplicates: remembered(duplicatesCacheMs, () => {
+      // The result is used for later requests.
       void mirrors.ask();
-      const good = mirrors.rows().filter(({ problem }) => problem === undefined);
-      return good.map(({ url }) => url);
+      const healthy = mirrors.rows().filter(({ problem }) => problem === undefined);
+      return healthy.map(({ url }) => url);
     }),
     status: () => statusOf(epoch, use),
-    pending: (id) => pendingOf(epoch, id),
+    pending: (id) => pendingReport(epoch, id),
     follow: (after, wait) => follow.after(after, wait),
     outline: (after) => follow.outline(after, writer?.newest()),
     settled: async (id, wait) => {
       const isCertified = (): boolean => {
         // A client whose update lacks approvals is told so at once.
         const pending = role.state.pending.get(id);
-        if (pending !== undefined && missingOf(role.state, pending) > 0) return true;
+        if (pending !== undefined && countMissingApprovals(role.state, pending) > 0) return true;
         const outcome = archive.outcome(id);
         return outcome !== undefined && outcome.leaf < (heads.newest?.due.size ?? 0);
       };
@@ -75,13 +75,13 @@ export function servedBy(epoch: Basis, use: FeatureLookup): Served {
     appendOnce: (wire) => role.appendOnce(wire),
     appended: (client, sequence) => feed.recordAt(client, sequence),
     tail: (from, signal) => feed.tail(from, signal),
-    trace: () => traceOf(host),
+    trace: () => traceOf(context),
   };
-  return host;
+  return context;
 }
 
-/** Which heights and trees are served, and where others are. */
-function treesOf({
+/** Which heights and trees this host serves, and where the others can be found. */
+function treeAccess({
   host: { config, neighbours, registers },
   storage: { network, archive, content, heads },
 }: Basis): Required<
@@ -102,8 +102,8 @@ function treesOf({
     // Neighbours that hold a tree, or else the writers, which hold all.
     elsewhere: (tree, path) => {
       if (retainer.holdings.served.has(tree, path)) return undefined;
-      const near = neighbours.holding(tree, path);
-      return near.length > 0 ? near : network.writers.map(({ http }) => http);
+      const holders = neighbours.holding(tree, path);
+      return holders.length > 0 ? holders : network.writers.map(({ http }) => http);
     },
     refusal: (error) =>
       error instanceof BucketError ? { status: 503, code: error.code } : undefined,
@@ -111,14 +111,15 @@ function treesOf({
   };
 }
 
-/** Number of hosts that are offered the same content at once. A reader offers it to more, to spare the writers. */
+/** Number of hosts that are offered the same content at once. A reader offers it to more, to relieve the writers. */
 const copies = { writer: 2, reader: 4 };
 
-function neighboursOf({ host: { neighbours }, storage, reader }: Basis): NeighbourHost {
+function neighbourHost({ host: { neighbours }, storage, reader }: Basis): NeighbourHost {
   const { store, fetcher, intake } = storage;
   const { arriving, lists } = fetcher;
   const offers = new Offers(store.blobs, {
-    ...{ arriving, lists },
+    arriving,
+    lists,
     copies: reader === undefined ? copies.writer : copies.reader,
     // Few hosts know a reader, but all know the writers.
     liftsWhenWhole: reader !== undefined,
@@ -126,17 +127,17 @@ function neighboursOf({ host: { neighbours }, storage, reader }: Basis): Neighbo
   return {
     part: (digest, start, end) => arriving.read(digest, start, end),
     chunksOf: (digest) => intake.listOf(digest) ?? arriving.listOf(digest),
-    offers: (changes, asker, wanted) => offers.of(changes, asker, wanted),
+    offers: (changes, requester, wanted) => offers.of(changes, requester, wanted),
     answer: (message) => neighbours.answer(message),
     takes: (name, origin) => neighbours.places.take(name, origin, performance.now()),
     report: () => neighbours.report(reader?.followed ?? []),
   };
 }
 
-/** Every answer names other mirrors. Their list is reused for this long, milliseconds. */
-const duplicatesForMs = 5000;
+/** Every response names other mirrors. Their list is cached for this long, milliseconds. */
+const duplicatesCacheMs = 5000;
 
-function pendingOf(
+function pendingReport(
   { storage: { network }, role, writer }: Basis,
   id: Digest,
 ): PendingReport | undefined {
@@ -144,10 +145,10 @@ function pendingOf(
   if (pending === undefined) return undefined;
   const heldBy = [...pending.heldBy].map((author) => network.writers[author]?.name ?? "");
   const witness = writer?.witnessOf(id);
-  const missing = missingOf(role.state, pending);
+  const missing = countMissingApprovals(role.state, pending);
   return { heldBy, missingApprovals: missing, ...(witness === undefined ? {} : { witness }) };
 }
 
-function missingOf({ policy, tsMs }: MirrorState, pending: PendingUpdate): number {
+function countMissingApprovals({ policy, tsMs }: MirrorState, pending: PendingUpdate): number {
   return missingApprovals(policy, pending, tsMs);
 }

@@ -2,11 +2,11 @@ import { EpochTrust, fetchSkips } from "../../client/trees/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import type { Archive, KnownSkips } from "../store/index.ts";
 
-/** A reader that took no news for this long asks for skips again before it catches up, milliseconds. */
+/** A reader that received no commits for this long fetches the skips again before it catches up, milliseconds. */
 const absenceMs = 300_000;
-/** Least time between two attempts while no source responds, milliseconds. */
+/** Shortest time between two attempts while no source responds, milliseconds. */
 const retryMs = 10_000;
-/** Skips of the own log that are copied with one sync. */
+/** Skips from this host's transparency log that are copied with one sync. */
 const copiedAtOnce = 1024;
 
 interface SkipKeeperOptions {
@@ -15,32 +15,33 @@ interface SkipKeeperOptions {
   readonly sources: readonly string[];
   /** The newest epoch that this host knows. */
   readonly trust: Pick<EpochTrust, "network" | "verifier">;
-  /** Ends the host after a storage error. */
+  /** Terminates the host after a storage error. */
   readonly onError: (error: unknown) => Promise<void>;
 }
 
 /**
- * Collects the certified skips, from other hosts and from the own log. A release in which the bug is fixed needs them to
- * compute the same state from that history (`docs/decisions/58-skipped-execution.md`).
+ * Collects the certified skips (parts of batches whose execution threw), from other hosts and from this host's
+ * transparency log. A release in which the bug is fixed needs them to compute the same state from that history
+ * (`docs/decisions/58-skipped-execution.md`).
  */
 export class SkipKeeper implements Service {
   readonly #options: SkipKeeperOptions;
   readonly #stop = new AbortController();
-  /** When the sources must be asked before further news is executed, in monotonic milliseconds. */
+  /** When the sources must be queried before further commits are executed, in monotonic milliseconds. */
   #dueMs = performance.now() + absenceMs;
-  #isAnswered = true;
-  #learning: Promise<void> = Promise.resolve();
+  #hasResponse = true;
+  #fetching: Promise<void> = Promise.resolve();
   #copying: Promise<void> = Promise.resolve();
-  /** Own skips before this leaf are copied. */
+  /** This host's skips before this leaf have been copied. */
   #copiedTo = 0;
-  /** Whether the own log may have skips that are not copied. A healthy host looks once. */
+  /** Whether this host's log may have skips that are not copied. A healthy host checks only once. */
   #mayHaveMore = true;
 
   constructor(options: SkipKeeperOptions) {
     this.#options = options;
   }
 
-  /** Asks the sources for skips beyond the own certified log. Throws storage errors. */
+  /** Fetches from the sources the skips beyond this host's certified log. Throws storage errors. */
   async learn(): Promise<void> {
     const { known, archive, sources, trust } = this.#options;
     const responses = await fetchSkips(sources, {
@@ -49,22 +50,25 @@ export class SkipKeeper implements Service {
       onPage: (page) => known.add(page.map(({ skip }) => skip)),
       signal: this.#stop.signal,
     });
-    this.#isAnswered = responses > 0;
-    if (!this.#isAnswered) this.#dueMs = 0;
+    this.#hasResponse = responses > 0;
+    if (!this.#hasResponse) this.#dueMs = 0;
   }
 
-  /** A reader calls this before it executes news. It asks the sources only after an absence, or if none has responded. */
+  /**
+   * A reader calls this before it executes new commits. It queries the sources only after an absence, or if none has
+   * responded.
+   */
   async beforeNews(): Promise<void> {
     if (performance.now() >= this.#dueMs) {
       this.#dueMs = Number.POSITIVE_INFINITY;
-      this.#learning = this.learn()
+      this.#fetching = this.learn()
         .catch(this.#options.onError)
         .then(() => {
-          this.#dueMs = performance.now() + (this.#isAnswered ? absenceMs : retryMs);
+          this.#dueMs = performance.now() + (this.#hasResponse ? absenceMs : retryMs);
         });
     }
-    await this.#learning;
-    if (this.#isAnswered) this.#dueMs = performance.now() + absenceMs;
+    await this.#fetching;
+    if (this.#hasResponse) this.#dueMs = performance.now() + absenceMs;
   }
 
   /** Execution skipped something. */
@@ -72,7 +76,10 @@ export class SkipKeeper implements Service {
     this.#mayHaveMore = true;
   }
 
-  /** Copies the own skips that a checkpoint of this size certifies. Others may come from a fault of this host alone. */
+  /**
+   * Copies this host's skips that a checkpoint of this size certifies. Uncertified ones may come from a fault of this
+   * host alone.
+   */
   onCertified(size: number): void {
     if (!this.#mayHaveMore || this.#stop.signal.aborted) return;
     this.#copying = this.#copying.then(() => this.#copy(size)).catch(this.#options.onError);
@@ -97,6 +104,6 @@ export class SkipKeeper implements Service {
 
   async stop(): Promise<void> {
     this.#stop.abort();
-    await Promise.all([this.#learning, this.#copying]);
+    await Promise.all([this.#fetching, this.#copying]);
   }
 }

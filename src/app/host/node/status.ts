@@ -9,7 +9,7 @@ import type { FeatureLookup } from "./feature.ts";
 import { epochsFeature, timeFeature } from "./features.ts";
 import type { Basis } from "./roles.ts";
 
-/** Returns what `status.json` says of a host. */
+/** Returns the content of a host's `status.json`. */
 export function statusOf(epoch: Basis, use: FeatureLookup): HostStatus {
   const { role, writer, reader } = epoch;
   const { config, nodeKey } = epoch.host;
@@ -37,8 +37,9 @@ export function statusOf(epoch: Basis, use: FeatureLookup): HostStatus {
     peers: vitals?.peers.map((peer) => network.writers[peer]?.name ?? String(peer)) ?? [],
     isSigning: vitals?.isSigning,
     opinions:
-      vitals && opinionsOf(vitals.opinions, state.convicted, { network, self: nodeKey.publicKey }),
-    note: noteOf(epoch, use),
+      vitals &&
+      opinionsByName(vitals.opinions, state.convicted, { network, self: nodeKey.publicKey }),
+    note: statusNote(epoch, use),
     upstream: reader?.upstream,
     version,
     faults: network.faults,
@@ -47,7 +48,7 @@ export function statusOf(epoch: Basis, use: FeatureLookup): HostStatus {
 }
 
 /** Why a writer does not sign, or what a host waits for. */
-function noteOf(epoch: Basis, use: FeatureLookup): string | undefined {
+function statusNote(epoch: Basis, use: FeatureLookup): string | undefined {
   const { writer, reader } = epoch;
   if (writer?.hasLeft === true)
     return "joined a group that splits off, and waits until all its members have signed; see: smalti split show";
@@ -67,19 +68,19 @@ function registersNote({ host }: Basis): string | undefined {
   return progress && `fetching registers from earlier writers: ${progress.taken} so far`;
 }
 
-/** Says that a host has just started: a writer without links to a quorum yet, or a reader without a source. */
+/** The note of a host that has just started: a writer without links to a quorum yet, or a reader without a source. */
 function startingNote({ storage: { network }, writer, reader }: Basis): string | undefined {
   if (writer === undefined)
-    return reader?.upstream === undefined ? "starting: no source has answered yet" : undefined;
+    return reader?.upstream === undefined ? "starting: no source has responded yet" : undefined;
   const { peers, opinions } = writer.vitals;
   const needed = network.quorum - 1;
-  // A host that has an opinion on all others has met them, or waited for long enough.
+  // A host that has an opinion on all others has reached them, or has waited long enough.
   if (peers.length >= needed || opinions.length >= network.writers.length - 1) return undefined;
   return `starting: links with ${peers.length} of the ${needed} writers needed`;
 }
 
-/** A writer's opinion on each other one: `unknown` if that one has not answered since this host started. */
-function opinionsOf(
+/** A writer's opinion on each other writer: `unknown` if that one has not responded since this host started. */
+function opinionsByName(
   views: readonly OpinionView[],
   convicted: ReadonlySet<Author>,
   { network, self }: { readonly network: Network; readonly self: PublicKey },

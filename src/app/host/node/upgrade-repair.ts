@@ -4,14 +4,14 @@ import { type HostStore, hasMissedUpgrade, removeState } from "../store/index.ts
 import type { Base } from "./base.ts";
 
 /**
- * Discards a state in which a release before 0.3.0 ignored an upgrade. Log, guard, registers and content stay, and the
- * host rebuilds the state from them. Returns whether it did; `closing` is called before the store is closed then.
- * Throws STORAGE_BEFORE_SPLIT.
+ * Discards a state in which a release before 0.3.0 ignored an upgrade. The write-ahead log, guard, registers and
+ * content stay, and the host rebuilds the state from them. Returns whether it discarded the state; if so, `onClosing`
+ * is called before the store is closed. Throws STORAGE_BEFORE_SPLIT.
  */
 export async function discardDivergedState(
   { home, log, verifier }: Base,
   { store, network }: { readonly store: HostStore; readonly network: Network },
-  closing: () => void,
+  onClosing: () => void,
 ): Promise<boolean> {
   if (!(await hasMissedUpgrade(store, { network, verifier }))) return false;
   if (network.epoch === 0 && network.parent !== undefined)
@@ -23,7 +23,7 @@ export async function discardDivergedState(
   // Release 72dbc73 has its commit certificates only in the state.
   await store.copies.update(network);
   await store.copies.close();
-  closing();
+  onClosing();
   await store.close();
   await removeState(home.dataDirectory);
   return true;

@@ -33,10 +33,10 @@ import { SharedEffects } from "./effects.ts";
 import type { Here } from "./here.ts";
 import { systemClock } from "./system-clock.ts";
 
-/** Time until a peer in another epoch is called again, milliseconds. */
+/** Delay before a peer in another epoch is dialled again, milliseconds. */
 const otherEpochMs = 200;
 
-/** What a writer tells its duties. */
+/** The events that a writer emits for its services. */
 interface WriterEvents {
   /** A split founded a group: this host's new one (`isMine`), or the other one. */
   split: [wire: Uint8Array, isMine: boolean];
@@ -44,13 +44,13 @@ interface WriterEvents {
   epoch: [];
   /** A peer is in an earlier or a later epoch. */
   otherEpoch: [peer: Author];
-  /** All content of a published change list is here. */
+  /** All content of a published change list is stored. */
   complete: [changes: Digest];
 }
 
-/** Runs a writer: its loop, its links, and the content of updates that it says `held` to. */
+/** Runs a writer: its event loop, its links, and the fetching of updates for which it orders `held`. */
 export class Writer implements WriterRole, DeskWriter, Service {
-  readonly #here: Here;
+  readonly #storage: Here;
   readonly #machine: WriterHost;
   readonly #loop: HostLoop;
   readonly #verifier: Verifier;
@@ -59,70 +59,77 @@ export class Writer implements WriterRole, DeskWriter, Service {
   #links: Links | undefined;
   readonly #shared: SharedEffects;
   readonly #bans = new Bans();
-  readonly #answers = {
-    "serve-records": new Answers((question) => this.#serve(question)),
-    "serve-range": new Answers((question) => this.#serve(question)),
+  readonly #responders = {
+    "serve-records": new Answers((request) => this.#serve(request)),
+    "serve-range": new Answers((request) => this.#serve(request)),
   } as const;
   readonly #updates: HeldUpdates;
   readonly #witness: Witness;
   /**
-   * Callers that wait for signed opinions or for a plan to split, answered in order. Bound: one request for signed
-   * opinions, because later ones wait for the same answer; answered in the next turn.
+   * Callers that wait for signed opinions, served in order. Bound: one request, because later ones share its result;
+   * resolved in the next loop iteration.
    */
-  readonly #signing: ((statements: readonly SignedStatement[]) => void)[] = [];
-  /** Bound: requests of the operator; answered in the next turn. */
-  readonly #proposing: ((plan: Result<SplitPlan>) => void)[] = [];
+  readonly #opinionWaiters: ((statements: readonly SignedStatement[]) => void)[] = [];
+  /**
+   * Callers that wait for a plan to split, served in order. Bound: the operator's requests; resolved in the next loop
+   * iteration.
+   */
+  readonly #planWaiters: ((plan: Result<SplitPlan>) => void)[] = [];
   readonly events: EventEmitter<WriterEvents> = new EventEmitter();
 
   constructor(
-    here: Here,
+    storage: Here,
     options: {
       readonly machine: WriterHost;
       readonly self: Author;
       readonly verifier: Verifier;
       readonly witness: Witness;
-      /** Opens the links to the other writers, which push what they get into this one. */
+      /** Opens the links to the other writers. They push what they receive into this writer. */
       readonly connect: (writer: Writer) => Promise<Links>;
     },
   ) {
     const { machine, verifier, self, witness } = options;
-    this.#here = here;
+    this.#storage = storage;
     this.#machine = machine;
     this.#self = self;
     this.#verifier = verifier;
     this.#witness = witness;
     this.#connect = options.connect;
-    this.#shared = new SharedEffects(here, this);
+    this.#shared = new SharedEffects(storage, this);
     this.#updates = new HeldUpdates({
-      ...{ ...here, verifier, self, witness },
+      ...storage,
+      verifier,
+      self,
+      witness,
       state: () => this.state,
       say: (id) => this.push({ type: "held", updates: [id] }),
     });
     this.#loop = new HostLoop({
       host: machine,
-      store: here.store,
+      store: storage.store,
       clock: systemClock,
       perform: (effect) => this.#perform(effect),
       stepped: (input) => {
         if (input.type === "message") this.#drain(input.peer);
       },
-      synced: (seconds) => here.metrics.syncSeconds.observe(seconds),
-      onFatal: here.end,
+      synced: (seconds) => storage.metrics.syncSeconds.observe(seconds),
+      onFatal: storage.end,
     });
   }
 
   async start(): Promise<void> {
     this.#links = await this.#connect(this);
     this.push({ type: "start" });
-    this.#here.unsealer.resume(this.state);
+    this.#storage.unsealer.resume(this.state);
     this.#updates.resume();
   }
 
   async stop(): Promise<void> {
     this.#witness.stop();
     await this.#loop.stop();
-    for (const done of this.#signing.splice(0)) done([]);
-    for (const done of this.#proposing.splice(0)) done(fail("STOPPED", "the host is stopping"));
+    for (const resolve of this.#opinionWaiters.splice(0)) resolve([]);
+    for (const resolve of this.#planWaiters.splice(0))
+      resolve(fail("STOPPED", "the host is stopping"));
     await this.#links?.close();
   }
 
@@ -148,17 +155,17 @@ export class Writer implements WriterRole, DeskWriter, Service {
 
   statements(): Promise<readonly SignedStatement[]> {
     if (this.#loop.isStopped) return Promise.resolve([]);
-    return new Promise((done) => {
-      this.#signing.push(done);
+    return new Promise((resolve) => {
+      this.#opinionWaiters.push(resolve);
       this.push({ type: "sign-opinions" });
     });
   }
 
-  proposeSplit(wish: SplitRequest): Promise<Result<SplitPlan>> {
+  proposeSplit(request: SplitRequest): Promise<Result<SplitPlan>> {
     if (this.#loop.isStopped) return Promise.resolve(fail("STOPPED", "the host is stopping"));
-    return new Promise((done) => {
-      this.#proposing.push(done);
-      this.push({ type: "propose-split", ...wish });
+    return new Promise((resolve) => {
+      this.#planWaiters.push(resolve);
+      this.push({ type: "propose-split", ...request });
     });
   }
 
@@ -167,12 +174,12 @@ export class Writer implements WriterRole, DeskWriter, Service {
     return this.#links?.sentBytes ?? 0;
   }
 
-  /** The newest records as the algorithm shows them to others. */
+  /** The newest records, in the form in which the consensus algorithm sends them to others. */
   newest(): ReturnType<WriterHost["newest"]> {
     return this.#machine.newest();
   }
 
-  /** What this host found at the source of an update. */
+  /** What this host found when it checked the source of an update. */
   witnessOf(id: Digest): WitnessReport | undefined {
     return this.#witness.reportOf(id);
   }
@@ -185,7 +192,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
 
   async pushDurably(input: HostInput): Promise<Result<void>> {
     if (!(await this.#loop.pushAndWait(input))) return fail("STOPPED", "the host is stopping");
-    await this.#here.store.state.flushed();
+    await this.#storage.store.state.flushed();
     return ok(undefined);
   }
 
@@ -207,17 +214,17 @@ export class Writer implements WriterRole, DeskWriter, Service {
         return this.#links?.broadcast(effect.links, effect.frame);
       case "serve-records":
       case "serve-range":
-        if (!this.#answers[effect.type].ask(effect))
-          this.#here.metrics.dropped.inc({ code: "BUSY" });
+        if (!this.#responders[effect.type].ask(effect))
+          this.#storage.metrics.dropped.inc({ code: "BUSY" });
         return;
       case "batches-needed":
-        return void readBack(this.#here, effect).then((batches) =>
+        return void readBack(this.#storage, effect).then((batches) =>
           this.push({ type: "batches", batches }),
         );
       case "opinions-signed":
-        return this.#signing.shift()?.(effect.statements);
+        return this.#opinionWaiters.shift()?.(effect.statements);
       case "split-proposed":
-        return this.#proposing.shift()?.(effect.plan);
+        return this.#planWaiters.shift()?.(effect.plan);
       case "split":
         return void this.events.emit("split", effect.wire, effect.isMine);
       case "disconnect":
@@ -227,25 +234,30 @@ export class Writer implements WriterRole, DeskWriter, Service {
     }
   }
 
-  /** Answers a peer from the log. An unreadable record is left to other writers: it is no reason to stop. */
+  /**
+   * Responds to a peer from the write-ahead log. An unreadable record is no reason to stop: other writers can serve it.
+   */
   async #serve(effect: Question): Promise<void> {
-    const { store, metrics, log } = this.#here;
+    const { store, metrics, log } = this.#storage;
     try {
-      const answer = await store.answer(effect, (name) => this.#machine.recent(name));
-      this.#links?.send(effect.link, answer);
+      const response = await store.answer(effect, (name) => this.#machine.recent(name));
+      this.#links?.send(effect.link, response);
     } catch (error) {
       metrics.dropped.inc({ code: "STORAGE_LOG_CORRUPT" });
-      log.error({ reason: String(error) }, "cannot read what a peer asked for");
+      log.error({ reason: String(error) }, "cannot read the records that a peer requested");
     }
   }
 
-  /** Refuses a peer for a while. In another epoch only briefly, since hosts change epochs one after the other. */
+  /**
+   * Refuses a peer for a while. A peer in another epoch is refused only briefly, since hosts do not change epochs
+   * simultaneously.
+   */
   #ban(peer: Author, code: string): void {
     if (code === "OTHER_EPOCH") {
       this.events.emit("otherEpoch", peer);
       return this.#links?.ban(peer, otherEpochMs, code);
     }
-    const { network, metrics, log } = this.#here;
+    const { network, metrics, log } = this.#storage;
     const forMs = this.#bans.next(peer, performance.now());
     const name = network.writers[peer]?.name ?? String(peer);
     metrics.disconnects.inc({ peer: name });
@@ -253,7 +265,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
     this.#links?.ban(peer, forMs, code);
   }
 
-  // ── what others tell it ──
+  // ── callbacks from execution ──
 
   changesHere(): void {
     this.push({ type: "changes-here" });
@@ -288,7 +300,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
     if (!isSigning || isPaused) {
       const detail =
         returning !== undefined
-          ? `this writer lost what it had signed and asks ${returning.needed} others for it (${returning.answers} answered so far); use another writer`
+          ? `this writer lost the record of what it had signed, and is recovering it from ${returning.needed} other writers (${returning.answers} responded so far); use another writer`
           : isPaused
             ? "this writer has just started and is far behind the others; use another writer"
             : "this writer does not sign";
@@ -300,12 +312,12 @@ export class Writer implements WriterRole, DeskWriter, Service {
         detail: "this writer is catching up with the others; use another writer",
       };
     if (pendingBytes > limits.pendingPayloadBytesMax)
-      return { code: "BUSY", detail: "too much payload waits to be ordered; try again later" };
+      return { code: "BUSY", detail: "too much payload is waiting to be ordered; retry later" };
     return undefined;
   }
 
   hasOutcome(id: Digest): boolean {
-    return this.#here.archive.outcome(id) !== undefined;
+    return this.#storage.archive.outcome(id) !== undefined;
   }
 
   publish(update: SignedUpdate): void {
@@ -324,19 +336,22 @@ export class Writer implements WriterRole, DeskWriter, Service {
     this.#submit(segmentOf(kind, [record]), 0);
   }
 
-  /** Submissions that were not ordered when the epoch ended. This host's own messages about the epoch are void. */
+  /**
+   * Submissions that were not ordered when the epoch ended, without this host's own messages about the epoch, which are
+   * void.
+   */
   get outstanding(): readonly Submission[] {
     const { freshKeys, erased, timeUp } = messageKinds;
-    const own: readonly number[] = [freshKeys, erased, timeUp];
+    const epochKinds: readonly number[] = [freshKeys, erased, timeUp];
     const unstepped = this.#loop
       .unstepped()
       .flatMap((input) => (input.type === "submit" ? [input] : []));
     return [...this.#machine.outstanding, ...unstepped].filter(
-      ({ segment }) => !own.includes(segment.kind),
+      ({ segment }) => !epochKinds.includes(segment.kind),
     );
   }
 
-  /** Submits what the epoch before did not order. */
+  /** Submits what the previous epoch did not order. */
   resubmit(submissions: readonly Submission[]): void {
     for (const submission of submissions) this.push({ type: "submit", ...submission });
   }
@@ -346,20 +361,20 @@ export class Writer implements WriterRole, DeskWriter, Service {
   }
 
   async appendOnce(wire: Uint8Array): Promise<Result<AppendedRecord>> {
-    const { network, feed } = this.#here;
-    const read = readAppend(wire, network.group, this.#verifier);
-    if (!read.ok) return read;
-    const placed = await this.append(segmentOf(messageKinds.append, [wire]));
-    if (!placed.ok) return placed;
-    const { client, sequence } = read.value.record;
+    const { network, feed } = this.#storage;
+    const parsed = readAppend(wire, network.group, this.#verifier);
+    if (!parsed.ok) return parsed;
+    const appended = await this.append(segmentOf(messageKinds.append, [wire]));
+    if (!appended.ok) return appended;
+    const { client, sequence } = parsed.value.record;
     const known = await feed.recordAt(client, sequence);
-    return ok(known ?? { ...placed.value, record: undefined });
+    return ok(known ?? { ...appended.value, record: undefined });
   }
 
   async append(segment: Segment): Promise<Result<{ index: number; count: number }>> {
     const { whyNot } = this;
     if (whyNot !== undefined) return { ok: false, error: whyNot };
-    const { ticket, place } = this.#here.tickets.take();
+    const { ticket, place } = this.#storage.tickets.take();
     this.#submit(segment, ticket);
     return place;
   }

@@ -11,20 +11,20 @@ import { RecentActions } from "../../shared/async/index.ts";
 import type { UnapprovedRow } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 
-/** An approval is not submitted again within this time, milliseconds. Each publisher has room for `orderedMax`. */
-const againMs = 10_000;
-const orderedMax = 64;
-/** Updates in one answer. */
+/** An approval is not submitted again within this time, milliseconds. Each publisher has a quota of `approvalsMax`. */
+const resubmitAfterMs = 10_000;
+const approvalsMax = 64;
+/** Updates in one response. */
 const rowsMax = 1000;
 
 /**
- * Lists updates that need the approval of further publishers, and takes approvals. Such updates stay pending in the
- * order until enough publishers have signed.
+ * Lists updates that need the approval of further publishers, and accepts approvals. Such updates are ordered, but stay
+ * pending until enough publishers have signed.
  */
 export class ApprovalDesk {
   readonly #role: Role;
   readonly #verifier: Verifier;
-  readonly #ordered = new RecentActions(againMs, orderedMax);
+  readonly #recent = new RecentActions(resubmitAfterMs, approvalsMax);
 
   constructor(role: Role, verifier: Verifier) {
     this.#role = role;
@@ -34,14 +34,14 @@ export class ApprovalDesk {
   rows(): readonly UnapprovedRow[] {
     const { pending, policy, tsMs } = this.#role.state;
     const rows: UnapprovedRow[] = [];
-    for (const one of pending.values()) {
-      const missing = missingApprovals(policy, one, tsMs);
+    for (const entry of pending.values()) {
+      const missing = missingApprovals(policy, entry, tsMs);
       if (missing === 0) continue;
-      const update = readUpdate(one.wire, undefined, this.#verifier);
+      const update = readUpdate(entry.wire, undefined, this.#verifier);
       if (!update.ok) continue;
       const { tree, changes } = update.value.record;
-      const { id, publisher } = one;
-      const [record, approvedBy] = [toBase64(one.wire), [...one.approvedBy]];
+      const { id, publisher } = entry;
+      const [record, approvedBy] = [toBase64(entry.wire), [...entry.approvedBy]];
       rows.push({ id, publisher, tree, changes, record, approvedBy, missingApprovals: missing });
       if (rows.length >= rowsMax) break;
     }
@@ -53,9 +53,9 @@ export class ApprovalDesk {
    * NOT_SIGNING, BUSY.
    */
   approve(wire: Uint8Array): Result<{ readonly update: Digest }> {
-    const read = readApproval(wire, this.#verifier);
-    if (!read.ok) return read;
-    const { update, by } = read.value;
+    const approval = readApproval(wire, this.#verifier);
+    if (!approval.ok) return approval;
+    const { update, by } = approval.value;
     const { state, whyNot } = this.#role;
     const { pending, policy, tsMs } = state;
     const waiting = pending.get(update);
@@ -67,9 +67,10 @@ export class ApprovalDesk {
       );
     if (waiting.approvedBy.has(by)) return ok({ update });
     if (whyNot !== undefined) return { ok: false, error: whyNot };
-    const begun = this.#ordered.begin(update, by);
-    if (begun === "full") return fail("BUSY", "too many approvals at once; try again");
-    if (begun === "new") this.#role.order(messageKinds.approval, wire);
+    const status = this.#recent.begin(update, by);
+    if (status === "full")
+      return fail("BUSY", "too many approvals are pending; retry in a few seconds");
+    if (status === "new") this.#role.order(messageKinds.approval, wire);
     return ok({ update });
   }
 }

@@ -6,12 +6,12 @@ import { SharedRoom } from "../../shared/async/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
 
-/** Files that are being fetched: of one publisher, and of all. */
-const fetchedMax = { own: 2, all: 8 };
-/** For how long a request is valid, milliseconds. Whoever gets one can repeat it. */
+/** Files that are fetched concurrently: per publisher, and in all. */
+const fetchesMax = { own: 2, all: 8 };
+/** Validity of a request, milliseconds. Any host that receives a request can replay it for that long. */
 const validMs = 300_000;
 
-interface FetchParts {
+interface PrefetchDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly nodeKey: { readonly publicKey: PublicKey };
@@ -19,42 +19,42 @@ interface FetchParts {
   readonly fetcher: Pick<ContentFetcher, "early">;
 }
 
-/** Fetches large files from another writer while their publisher still uploads further ones to it. */
+/** Prefetches large files from another writer while their publisher is still uploading further files to it. */
 export class FetchDesk {
-  readonly #parts: FetchParts;
-  readonly #fetched = new SharedRoom<PublicKey>(fetchedMax);
-  /** Name of this writer, by which a publisher tells others where to fetch. */
+  readonly #deps: PrefetchDeps;
+  readonly #quota = new SharedRoom<PublicKey>(fetchesMax);
+  /** Name of this writer, which a publisher passes to the other writers as the source. */
   readonly name: string | undefined;
 
-  constructor(parts: FetchParts) {
-    this.#parts = parts;
-    this.name = parts.network.writers.find(
-      ({ nodeKey }) => nodeKey === parts.nodeKey.publicKey,
+  constructor(deps: PrefetchDeps) {
+    this.#deps = deps;
+    this.name = deps.network.writers.find(
+      ({ nodeKey }) => nodeKey === deps.nodeKey.publicKey,
     )?.name;
   }
 
   /** Carries out a signed request. Faults: those of the request and of an upload; NOT_A_WRITER, BAD_REQUEST, BUSY. */
   async fetch(wire: Uint8Array): Promise<Result<{ readonly complete: boolean }>> {
-    const { network, verifier, writer, fetcher } = this.#parts;
+    const { network, verifier, writer, fetcher } = this.#deps;
     if (writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");
-    const read = readFetchRequest(wire, verifier);
-    if (!read.ok) return read;
-    const { group, publisher, atMs, digest, size, from } = read.value;
+    const request = readFetchRequest(wire, verifier);
+    if (!request.ok) return request;
+    const { group, publisher, atMs, digest, size, from } = request.value;
     if (group !== network.group) return fail("NOT_PERMITTED", "the request is for another network");
-    const refused = publisherRefusal(writer, read.value);
-    if (refused !== undefined) return refused;
+    const refusal = publisherRefusal(writer, request.value);
+    if (refusal !== undefined) return refusal;
     if (Math.abs(Date.now() - atMs) > validMs)
       return fail("BAD_REQUEST", "the request is over five minutes old, or a clock is wrong");
     const source = network.writers.find(({ name }) => name === from && name !== this.name);
     if (source === undefined || writer.state.convicted.has(source.index))
       return fail("BAD_REQUEST", "the source must be another writer that is not convicted");
-    if (!this.#fetched.take(publisher, 1))
-      return fail("BUSY", "too many files are being fetched here; try again later");
+    if (!this.#quota.take(publisher, 1))
+      return fail("BUSY", "this writer is fetching too many files; retry later");
     try {
       const by = `${publisher.slice(0, 32)}from${source.nodeKey.slice(0, 16)}`;
       return ok({ complete: await fetcher.early(source.http, { digest, size, by }) });
     } finally {
-      this.#fetched.give(publisher, 1);
+      this.#quota.give(publisher, 1);
     }
   }
 }

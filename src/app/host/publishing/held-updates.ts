@@ -7,7 +7,7 @@ import type { Before, ContentFetcher, Errands } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Witness } from "./witness.ts";
 
-interface HeldParts {
+interface HeldUpdatesDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly archive: Pick<Archive, "outcome">;
@@ -19,26 +19,26 @@ interface HeldParts {
   /** This writer. */
   readonly self: Author;
   readonly state: () => MirrorState;
-  /** Says in the order that this writer has the whole update. */
+  /** Orders `held`, the availability vote that this writer has the whole update. */
   readonly say: (id: Digest) => void;
 }
 
-/** Fetches the content of accepted updates, so that this writer can say in the order that it holds them. */
+/** Fetches the content of accepted updates, so that this writer can order `held`, its availability vote. */
 export class HeldUpdates {
-  readonly #of: HeldParts;
-  /** Bound: `pendingUpdatesMax`, and updates in the own queue; removed when the update is finished. */
+  readonly #deps: HeldUpdatesDeps;
+  /** Bound: `pendingUpdatesMax`, plus the updates in this writer's queue; removed when the update is finished. */
   readonly #held = new Set<Digest>();
   /** Updates whose content is being fetched. Bound: one per pending update; removed when it is held or finished. */
-  readonly #holding = new Set<Digest>();
-  readonly #inLine = new FairQueue<PublicKey>(broughtBytesMax);
+  readonly #fetching = new Set<Digest>();
+  readonly #queue = new FairQueue<PublicKey>(broughtBytesMax);
 
-  constructor(of: HeldParts) {
-    this.#of = of;
+  constructor(deps: HeldUpdatesDeps) {
+    this.#deps = deps;
   }
 
   /** After a restart, fetches the updates for which this host's `held` is not ordered yet. */
   resume(): void {
-    const { verifier, self, state } = this.#of;
+    const { verifier, self, state } = this.#deps;
     for (const { wire, heldBy } of state().pending.values()) {
       const update = readUpdate(wire, undefined, verifier);
       if (update.ok && !heldBy.has(self)) void this.hold(update.value, self);
@@ -50,36 +50,36 @@ export class HeldUpdates {
     this.#held.delete(id);
   }
 
-  /** Fetches an update, which `author` has for certain. */
+  /** Fetches an update. The writer `author` is known to have its content. */
   async hold(update: SignedUpdate, author: Author | undefined): Promise<void> {
     const { id, record } = update;
-    if (this.#held.has(id) || this.#holding.has(id)) return;
-    this.#holding.add(id);
+    if (this.#held.has(id) || this.#fetching.has(id)) return;
+    this.#fetching.add(id);
     const { publisher, changes } = record;
-    // The publisher claims the size. It counts as at least one, because a line of size 0 would count as idle.
-    await this.#inLine
-      .run(publisher, changes.bytes + 1, () => this.#bring(update, author))
-      .finally(() => this.#holding.delete(id));
+    // The publisher claims the size. It counts as at least one, because a queue of size 0 would count as idle.
+    await this.#queue
+      .run(publisher, changes.bytes + 1, () => this.#fetchAndVote(update, author))
+      .finally(() => this.#fetching.delete(id));
   }
 
-  /** Fetches the content, then says so. Gives up once the update is published or refused. */
-  async #bring(update: SignedUpdate, author: Author | undefined): Promise<void> {
-    const { archive, content, errands, fetcher, network, self, state, witness, say } = this.#of;
+  /** Fetches the content, then orders `held`. Gives up once the update is published or refused. */
+  async #fetchAndVote(update: SignedUpdate, author: Author | undefined): Promise<void> {
+    const { archive, content, errands, fetcher, network, self, state, witness, say } = this.#deps;
     const { id, record } = update;
     const hasOutcome = (): boolean => archive.outcome(id) !== undefined;
-    const isThere = author !== undefined && author !== self;
-    const hint = isThere ? network.writers[author]?.http : undefined;
-    await this.#of.unsealer.contentOf(id);
+    const isRemote = author !== undefined && author !== self;
+    const hint = isRemote ? network.writers[author]?.http : undefined;
+    await this.#deps.unsealer.contentOf(id);
     await errands.run("hold an update", async () => {
       const before = content.before(state().trees);
-      const from = { hint, before, isWanted: () => !hasOutcome() };
-      const changes = await fetcher.ensure(record.changes, from);
+      const options = { hint, before, isWanted: () => !hasOutcome() };
+      const changes = await fetcher.ensure(record.changes, options);
       if (changes === undefined) return;
       // For an update that names a source, `held` also says that this host saw the content there.
-      const isSeen =
+      const isWitnessed =
         record.source === undefined || (await witness.see(update, changes, hasOutcome));
       // The update may have finished meanwhile, or another call may have been faster.
-      if (!isSeen || this.#held.has(id) || hasOutcome()) return;
+      if (!isWitnessed || this.#held.has(id) || hasOutcome()) return;
       this.#held.add(id);
       say(id);
     });

@@ -1,3 +1,12 @@
+/**
+ * A writer's side of publishing. Start with `UploadService`, which accepts an update and its content from a publisher;
+ * `upload-quota.ts` bounds the open uploads, and `publish-routes.ts` has the HTTP routes.
+ *
+ * On the other writers, `PrefetchService` and `HeldUpdates` fetch the content and order `held`, and `Witness` checks an
+ * import at its source. `ApprovalService` accepts the approvals of further publishers. `WaitingService` reports why an
+ * update is not published yet (`/.smalti/v1/waiting`), and `TimelineService` how a finished one went through the order.
+ */
+
 export { ApprovalDesk } from "./approval-desk.ts";
 export { FetchDesk } from "./fetch-desk.ts";
 export { HeldUpdates } from "./held-updates.ts";

@@ -28,21 +28,23 @@ import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts"
 import { makeRoom, type Open } from "./publish-room.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
 
-/** Change lists that are being received at once, in bytes: of one publisher, and of all. */
+/** Bytes of change lists that are being received concurrently: per publisher, and in all. */
 const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };
 const storeBatchBytes = 4 * 1024 * 1024;
 
-/** What the desk needs from its writer. */
+/** What the upload service needs from its writer. */
 export interface DeskWriter extends RefusingWriter {
   /** Whether the update was published or refused. */
   hasOutcome(id: Digest): boolean;
-  /** Submits an update whose content is all here, unless it is in the order already. Then the writer says `held`. */
+  /**
+   * Submits an update whose content is completely stored, unless it is ordered already. The writer then orders `held`.
+   */
   publish(update: SignedUpdate): void;
-  /** Has a signed record ordered, as a message of that kind. Faults: those of {@link whyNot}. */
+  /** Submits a signed record as a message of that kind. Faults: those of {@link whyNot}. */
   order(kind: number, record: Uint8Array): Result<void>;
 }
 
-/** What the desk works with. The desk outlives an epoch, these need not. */
+/** The dependencies of the upload service. They may change with the epoch; the service outlives it. */
 export interface DeskParts {
   readonly network: Network;
   readonly blobs: BlobStore;
@@ -52,42 +54,45 @@ export interface DeskParts {
   readonly lists: ChangeLists;
 }
 
-/** Takes updates from publishers. Checks a record before it takes any content, and orders only complete updates. */
+/**
+ * Accepts updates from publishers. Checks an update's record before it accepts any content, and submits only complete
+ * updates.
+ */
 export class Desk {
   readonly #verifier: Verifier;
-  readonly #now: () => DeskParts;
+  readonly #currentDeps: () => DeskParts;
   /**
-   * Bound: `openMax` (256) places together with `#ordered`, one more per 16 384 blobs; the publisher with the most
-   * places loses one.
+   * Bound: `slotsMax` (256) slots together with `#submitted`, where an update takes one more slot per 16 384 blobs; the
+   * publisher with the most slots loses an upload.
    */
   readonly #open = new Map<Digest, Open>();
-  readonly #received = new SharedRoom<PublicKey>(receivedMax);
+  readonly #listQuota = new SharedRoom<PublicKey>(receivedMax);
   /**
-   * Submitted updates that are not in the order yet. Bound: `openMax` places together with `#open`; removed once
-   * ordered; if all updates wait for the order, further ones get 503.
+   * Submitted updates that are not ordered yet. Bound: `slotsMax` slots together with `#open`; removed once ordered. If
+   * they fill all slots, further uploads get 503.
    */
-  readonly #ordered = new Map<Digest, Open>();
+  readonly #submitted = new Map<Digest, Open>();
 
-  /** `now` returns the parts in the present epoch. */
-  constructor(verifier: Verifier, now: () => DeskParts) {
+  /** `currentDeps` returns the dependencies in the current epoch. */
+  constructor(verifier: Verifier, currentDeps: () => DeskParts) {
     this.#verifier = verifier;
-    this.#now = now;
+    this.#currentDeps = currentDeps;
   }
 
   get #network(): Network {
-    return this.#now().network;
+    return this.#currentDeps().network;
   }
 
   get #blobs(): BlobStore {
-    return this.#now().blobs;
+    return this.#currentDeps().blobs;
   }
 
   get #writer(): DeskWriter {
-    return this.#now().writer;
+    return this.#currentDeps().writer;
   }
 
   get #lists(): ChangeLists {
-    return this.#now().lists;
+    return this.#currentDeps().lists;
   }
 
   async open(
@@ -101,35 +106,36 @@ export class Desk {
     if (this.#writer.hasOutcome(id)) return ok({ id, state: "ordered" });
     const { digest, bytes } = record.changes;
     if ((this.#blobs.size(digest) ?? bytes) !== bytes)
-      return fail("WRONG_SIZE", "the change list is stored here with another length");
-    // An update in the order has used its quota already. Its publisher comes again if it is not passed on.
-    const refused = this.#writer.state.pending.has(id) ? undefined : this.#refusal(record);
-    if (refused !== undefined) return refused;
+      return fail("WRONG_SIZE", "this writer has the change list with a different size");
+    // An ordered update has already counted against its quota. Its publisher uploads again if the content did not reach
+    // the other writers.
+    const refusal = this.#writer.state.pending.has(id) ? undefined : this.#refusal(record);
+    if (refusal !== undefined) return refusal;
     this.#forgetOrdered();
-    if (!this.#open.has(id) && !makeRoom(this.#open, this.#ordered))
-      return fail("BUSY", "too many updates wait for the order here; try again later");
+    if (!this.#open.has(id) && !makeRoom(this.#open, this.#submitted))
+      return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
     const blobs = this.#open.get(id)?.blobs ?? this.#sharedBlobs(digest);
-    const found: Open = { update: update.value, blobs, hereUntil: 0 };
-    this.#open.set(id, found);
+    const upload: Open = { update: update.value, blobs, hereUntil: 0 };
+    this.#open.set(id, upload);
     if (this.#blobs.has(digest)) {
-      found.blobs ??= await this.#knownBlobs(digest);
-      makeRoom(this.#open, this.#ordered);
+      upload.blobs ??= await this.#blobsOfStoredList(digest);
+      makeRoom(this.#open, this.#submitted);
     }
-    return ok({ id, state: found.blobs === undefined ? "needs-changes" : "open" });
+    return ok({ id, state: upload.blobs === undefined ? "needs-changes" : "open" });
   }
 
-  /** Returns why this writer does not take the update now, if there is a reason. */
+  /** Returns why this writer refuses the update now; `undefined` if it accepts it. */
   #refusal(record: UpdateRecord): Result<never> | undefined {
-    const refused = publisherRefusal(this.#writer, record);
-    if (refused !== undefined) return refused;
-    const why = this.#embargoFault(record);
-    if (why !== undefined) return fail(...why);
+    const refusal = publisherRefusal(this.#writer, record);
+    if (refusal !== undefined) return refusal;
+    const fault = this.#embargoFault(record);
+    if (fault !== undefined) return fail(...fault);
     if ((record.source?.observers ?? 0) > this.#network.writers.length)
       return fail("BAD_REQUEST", "the update asks for more observers than there are writers");
     return undefined;
   }
 
-  /** Why the embargo of an update would be refused by all hosts. */
+  /** Returns why all hosts would refuse the embargo of an update. */
   #embargoFault(record: UpdateRecord): readonly [code: string, detail: string] | undefined {
     if (record.embargo === undefined) return undefined;
     const { state } = this.#writer;
@@ -143,64 +149,64 @@ export class Desk {
     return refusal && embargoFaults[refusal];
   }
 
-  /** Returns the blobs that a change list names, if another update here has the same list. */
+  /** Returns the blobs that a change list names, if another upload has the same list. */
   #sharedBlobs(changes: Digest): ReadonlyMap<Digest, number> | undefined {
-    for (const { update, blobs } of [...this.#open.values(), ...this.#ordered.values()])
+    for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()])
       if (blobs !== undefined && update.record.changes.digest === changes) return blobs;
     return undefined;
   }
 
-  async #knownBlobs(changes: Digest): Promise<ReadonlyMap<Digest, number> | undefined> {
+  async #blobsOfStoredList(changes: Digest): Promise<ReadonlyMap<Digest, number> | undefined> {
     const decoded = await runInSlices((await this.#lists.read(changes)).read());
     if (!decoded.ok) return undefined;
     return this.#sharedBlobs(changes) ?? blobsOf(decoded.value);
   }
 
-  /** Groups whose records count here. */
+  /** The groups whose records this network accepts. */
   get #groups(): ReadonlySet<Digest> {
     return new Set([...groupsOf(this.#network), ...this.#writer.state.origins]);
   }
 
-  /** Returns an open update, and marks it as the last used one. */
+  /** Returns an open upload, and marks it as the most recently used. */
   #find(id: Digest): Result<Open> {
-    const found = this.#open.get(id);
-    if (found === undefined)
-      return fail("NOT_OPEN", "no such update is open here; send its record first");
+    const upload = this.#open.get(id);
+    if (upload === undefined)
+      return fail("NOT_OPEN", "no such update is open on this writer; send its record first");
     this.#open.delete(id);
-    this.#open.set(id, found);
-    return ok(found);
+    this.#open.set(id, upload);
+    return ok(upload);
   }
 
   async putChanges(
     id: Digest,
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly blobs: number }>> {
-    const found = this.#find(id);
-    if (!found.ok) return found;
-    const { publisher, changes } = found.value.update.record;
-    if (!this.#received.take(publisher, changes.bytes))
-      return fail("BUSY", "too many change lists are being received here; try again later");
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const { publisher, changes } = upload.value.update.record;
+    if (!this.#listQuota.take(publisher, changes.bytes))
+      return fail("BUSY", "this writer is receiving too many change lists; retry later");
     try {
-      const list = await takeChanges(found.value, content, this.#blobs);
+      const list = await receiveChanges(upload.value, content, this.#blobs);
       if (!list.ok) return list;
       this.#lists.keep(changes.digest, list.value);
     } finally {
-      this.#received.give(publisher, changes.bytes);
+      this.#listQuota.give(publisher, changes.bytes);
     }
-    makeRoom(this.#open, this.#ordered);
-    return ok({ blobs: found.value.blobs?.size ?? 0 });
+    makeRoom(this.#open, this.#submitted);
+    return ok({ blobs: upload.value.blobs?.size ?? 0 });
   }
 
   async missing(
     id: Digest,
     limit: number,
   ): Promise<Result<readonly { readonly digest: Digest; readonly size: number }[]>> {
-    const found = this.#find(id);
-    if (!found.ok) return found;
-    const { blobs = [], hereUntil } = found.value;
-    const of = { from: hereUntil, limit };
-    const { missing, completeUntil } = await runInSlices(missingBlobs(this.#blobs, blobs, of));
-    found.value.hereUntil = completeUntil;
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const { blobs = [], hereUntil } = upload.value;
+    const options = { from: hereUntil, limit };
+    const { missing, completeUntil } = await runInSlices(missingBlobs(this.#blobs, blobs, options));
+    upload.value.hereUntil = completeUntil;
     return ok(Array.from(missing, ([digest, size]) => ({ digest, size })));
   }
 
@@ -208,8 +214,8 @@ export class Desk {
     id: Digest,
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly stored: number }>> {
-    const found = this.#find(id);
-    return found.ok ? takeBlobs(found.value, content, this.#blobs) : found;
+    const upload = this.#find(id);
+    return upload.ok ? receiveBlobs(upload.value, content, this.#blobs) : upload;
   }
 
   async putLarge(
@@ -221,70 +227,71 @@ export class Desk {
     }: { readonly digest: Digest; readonly offset: number; readonly base?: Splice },
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly complete: boolean }>> {
-    const found = this.#find(id);
-    if (!found.ok) return found;
-    const size = found.value.blobs?.get(digest);
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const size = upload.value.blobs?.get(digest);
     if (size === undefined) return fail("NOT_NAMED", "the update does not name this blob");
     if (base !== undefined && (this.#blobs.size(base.digest) ?? 0) < base.prefix + base.suffix)
-      return fail("INCOMPLETE", "the base is not here, or shorter than prefix and suffix");
-    const blob = { digest, size, offset, by: ownerOf(found.value) };
+      return fail("INCOMPLETE", "the base blob is missing, or shorter than prefix and suffix");
+    const blob = { digest, size, offset, by: ownerOf(upload.value) };
     const put = (): Promise<boolean> =>
       base === undefined
-        ? this.#now().intake.putLarge(blob, content)
+        ? this.#currentDeps().intake.putLarge(blob, content)
         : putSpliced(this.#blobs, { ...blob, splice: base }, content);
-    return refusing(async () => ok({ complete: await put() }));
+    return catchUploadErrors(async () => ok({ complete: await put() }));
   }
 
   async offset(id: Digest, digest: Digest): Promise<Result<number>> {
-    const found = this.#find(id);
-    if (!found.ok) return found;
-    const own = (): Promise<number> => this.#blobs.partialSize(digest, ownerOf(found.value));
-    return ok(this.#blobs.size(digest) ?? (await own()));
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const partialSize = (): Promise<number> =>
+      this.#blobs.partialSize(digest, ownerOf(upload.value));
+    return ok(this.#blobs.size(digest) ?? (await partialSize()));
   }
 
   async submit(id: Digest): Promise<Result<{ readonly state: "ordered" }>> {
     if (this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
-    const found = this.#find(id);
-    if (!found.ok) return found;
-    const fault = await this.#incompleteness(found.value);
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const fault = await this.#checkComplete(upload.value);
     if (fault !== undefined) {
-      found.value.hereUntil = 0;
+      upload.value.hereUntil = 0;
       return fault;
     }
     // Meanwhile the update may have been finished, or the epoch may have ended: then the writer would drop it.
     if (this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
     const { whyNot } = this.#writer;
     if (whyNot !== undefined) return { ok: false, error: whyNot };
-    this.#writer.publish(found.value.update);
+    this.#writer.publish(upload.value.update);
     this.#open.delete(id);
     this.#forgetOrdered();
-    this.#ordered.set(id, found.value);
+    this.#submitted.set(id, upload.value);
     return ok({ state: "ordered" });
   }
 
   /** Returns what an update still lacks, if anything. */
-  async #incompleteness({ blobs }: Open): Promise<Result<never> | undefined> {
-    if (blobs === undefined) return fail("INCOMPLETE", "the change list is not here");
+  async #checkComplete({ blobs }: Open): Promise<Result<never> | undefined> {
+    if (blobs === undefined) return fail("INCOMPLETE", "the change list has not been uploaded");
     const { missing, mismatch } = await runInSlices(missingBlobs(this.#blobs, blobs, { limit: 1 }));
     const [first] = missing.keys();
-    if (first !== undefined) return fail("INCOMPLETE", `blob ${first} is not here`);
+    if (first !== undefined) return fail("INCOMPLETE", `blob ${first} has not been uploaded`);
     if (mismatch === undefined) return undefined;
-    const { digest, said, stored } = mismatch;
-    return fail("WRONG_SIZE", `blob ${digest} has ${stored} bytes, not ${said}`);
+    const { digest, said: claimed, stored } = mismatch;
+    return fail("WRONG_SIZE", `blob ${digest} has ${stored} bytes, not ${claimed}`);
   }
 
-  /** Forgets submitted updates that are in the order by now. */
+  /** Forgets submitted updates that have been ordered. */
   #forgetOrdered(): void {
-    for (const id of this.#ordered.keys()) {
-      const isInOrder = this.#writer.hasOutcome(id) || this.#writer.state.pending.has(id);
-      if (isInOrder) this.#ordered.delete(id);
+    for (const id of this.#submitted.keys()) {
+      const isOrdered = this.#writer.hasOutcome(id) || this.#writer.state.pending.has(id);
+      if (isOrdered) this.#submitted.delete(id);
     }
   }
 
-  /** Whether a blob belongs to an update that is open or submitted here. Garbage collection must keep it. */
+  /** Whether a blob belongs to an open upload or a submitted update. Garbage collection must keep it. */
   reserves(digest: Digest): boolean {
     this.#forgetOrdered();
-    for (const { update, blobs } of [...this.#open.values(), ...this.#ordered.values()])
+    for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()])
       if (update.record.changes.digest === digest || blobs?.has(digest) === true) return true;
     return false;
   }
@@ -297,22 +304,25 @@ export class Desk {
       return fail("NOT_PERMITTED", "the key is not an administrator's");
     }
     if (this.#network.configuration.threshold > 1)
-      return fail("TOO_FEW_SIGNATURES", "several administrators decide here, each by a signature");
+      return fail(
+        "TOO_FEW_SIGNATURES",
+        "this network needs the signatures of several administrators",
+      );
     const ordered = this.#writer.order(messageKinds.policy, wire);
     return ordered.ok ? ok({ id: change.value.id }) : ordered;
   }
 }
 
-/** What to tell a publisher whose embargo is refused. */
+/** The fault for a publisher whose embargo is refused. */
 const embargoFaults: Partial<Record<OutcomeCode, readonly [code: string, detail: string]>> = {
   malformed: ["MALFORMED_EMBARGO", "the embargo is invalid, or ends more than a year from now"],
-  busy: ["BUSY", "too many releases wait for their time; see: smalti embargo ls"],
+  busy: ["BUSY", "too many embargoes are pending; see: smalti embargo ls"],
   expired: ["OTHER_EPOCH", "the writers changed meanwhile; publish again"],
-  refused: ["NOT_PENDING", "no such release waits for its time; see: smalti embargo ls"],
+  refused: ["NOT_PENDING", "no such embargo is pending; see: smalti embargo ls"],
 };
 
 /** Turns errors in a publisher's bytes into faults. Rethrows storage errors, which are not the publisher's fault. */
-async function refusing<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
+async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
   try {
     return await work();
   } catch (error) {
@@ -324,16 +334,16 @@ async function refusing<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
   }
 }
 
-async function takeChanges(
-  found: Open,
+async function receiveChanges(
+  upload: Open,
   content: AsyncIterable<Uint8Array>,
   blobs: BlobStore,
 ): Promise<Result<EncodedChanges>> {
-  const { changes, tree } = found.update.record;
+  const { changes, tree } = upload.update.record;
   const max = Math.min(changes.bytes, limits.changeListBytesMax);
-  const read = await refusing(async () => ok(await readAll(content, max, "change list")));
-  if (!read.ok) return read;
-  const bytes = read.value;
+  const body = await catchUploadErrors(async () => ok(await readAll(content, max, "change list")));
+  if (!body.ok) return body;
+  const bytes = body.value;
   if (bytes.length !== changes.bytes || sha256(bytes) !== changes.digest) {
     return fail("BLOB_CORRUPT", "the bytes are not the change list that the record names");
   }
@@ -342,40 +352,40 @@ async function takeChanges(
   if (!decoded.ok) return decoded;
   if (decoded.value.tree !== tree)
     return fail("BAD_TREE", "record and change list name different trees");
-  return refusing(async () => {
-    await keep(blobs, { digest: changes.digest, bytes, by: ownerOf(found) });
-    found.blobs = blobsOf(decoded.value);
+  return catchUploadErrors(async () => {
+    await storeBlob(blobs, { digest: changes.digest, bytes, by: ownerOf(upload) });
+    upload.blobs = blobsOf(decoded.value);
     return ok(list);
   });
 }
 
-/** Returns the owner of unfinished uploads. They belong to one publisher, so nobody depends on another's. */
+/** Returns the owner of partial blobs. Each belongs to one publisher, so no publisher depends on another's upload. */
 function ownerOf({ update }: Open): string {
   return update.record.publisher.slice(0, 32);
 }
 
-async function keep(
+async function storeBlob(
   blobs: BlobStore,
   { digest, bytes, by }: { readonly digest: Digest; readonly bytes: Uint8Array; by: string },
 ): Promise<void> {
   if (bytes.length <= limits.packedBlobBytesMax) return blobs.putSmall([{ digest, bytes }]);
-  const pieces = (async function* () {
+  const chunks = (async function* () {
     yield bytes;
   })();
-  await blobs.putLarge({ digest, size: bytes.length, offset: 0, by }, pieces);
+  await blobs.putLarge({ digest, size: bytes.length, offset: 0, by }, chunks);
 }
 
-async function takeBlobs(
-  found: Open,
+async function receiveBlobs(
+  upload: Open,
   content: AsyncIterable<Uint8Array>,
   blobs: BlobStore,
 ): Promise<Result<{ readonly stored: number }>> {
   let stored = 0;
   let batch: { digest: Digest; bytes: Uint8Array }[] = [];
   let bytes = 0;
-  return refusing(async () => {
+  return catchUploadErrors(async () => {
     for await (const item of readBulk(content, limits.packedBlobBytesMax)) {
-      if (found.blobs?.get(item.digest) !== item.bytes.length) {
+      if (upload.blobs?.get(item.digest) !== item.bytes.length) {
         return fail(
           "NOT_NAMED",
           `the update names no blob ${item.digest} of ${item.bytes.length} bytes`,

@@ -4,60 +4,63 @@ import type { SignedUpdate } from "../../../core/mirror/index.ts";
 /** An update that its publisher is uploading. */
 export interface Open {
   readonly update: SignedUpdate;
-  /** Known once the change list is here. */
+  /** Digest → size of its blobs. Known once the change list is stored. */
   blobs: ReadonlyMap<Digest, number> | undefined;
   /**
-   * Number of blobs before the first missing one. The publisher asks for the missing ones repeatedly, and the next
-   * search starts here.
+   * Number of blobs before the first missing one. The publisher requests the missing blobs repeatedly, and the next
+   * search starts at this index.
    */
   hereUntil: number;
 }
 
-/** Places for updates that are open or wait for the order. */
-const openMax = 256;
+/** Slots for updates that are being uploaded or wait to be ordered. */
+const slotsMax = 256;
 
-/** An update takes one more place for each so many blobs. */
-const blobsPerPlace = 16_384;
+/** An update takes one more slot for every so many blobs. */
+const blobsPerSlot = 16_384;
 
-type Place = Pick<Open, "update"> & { readonly blobs?: Open["blobs"] };
+type SlotUser = Pick<Open, "update"> & { readonly blobs?: Open["blobs"] };
 
-function placesOf({ blobs }: Place): number {
-  return 1 + Math.floor((blobs?.size ?? 0) / blobsPerPlace);
+function slotCount({ blobs }: SlotUser): number {
+  return 1 + Math.floor((blobs?.size ?? 0) / blobsPerSlot);
 }
 
 /**
- * Makes room for an update. The publisher with the most places loses its open updates, the least recently used one
- * first. Returns false if there is no room because all updates wait for the order.
+ * Frees a slot for an update. The publisher with the most slots loses its open uploads, least recently used first.
+ * Returns false if all slots belong to updates that wait to be ordered.
  */
-export function makeRoom(open: Map<Digest, Place>, ordered: ReadonlyMap<Digest, Place>): boolean {
-  const places = new Map<PublicKey, number>();
-  let all = 0;
-  for (const each of [...open.values(), ...ordered.values()]) {
-    const { publisher } = each.update.record;
-    places.set(publisher, (places.get(publisher) ?? 0) + placesOf(each));
-    all += placesOf(each);
+export function makeRoom(
+  open: Map<Digest, SlotUser>,
+  ordered: ReadonlyMap<Digest, SlotUser>,
+): boolean {
+  const slots = new Map<PublicKey, number>();
+  let total = 0;
+  for (const upload of [...open.values(), ...ordered.values()]) {
+    const { publisher } = upload.update.record;
+    slots.set(publisher, (slots.get(publisher) ?? 0) + slotCount(upload));
+    total += slotCount(upload);
   }
-  while (all >= openMax) {
-    const leaves = oldestOfGreediest(open, places);
-    if (leaves === undefined) return false;
-    const [id, place] = leaves;
-    const { publisher } = place.update.record;
+  while (total >= slotsMax) {
+    const victim = chooseVictim(open, slots);
+    if (victim === undefined) return false;
+    const [id, upload] = victim;
+    const { publisher } = upload.update.record;
     open.delete(id);
-    places.set(publisher, (places.get(publisher) ?? 0) - placesOf(place));
-    all -= placesOf(place);
+    slots.set(publisher, (slots.get(publisher) ?? 0) - slotCount(upload));
+    total -= slotCount(upload);
   }
   return true;
 }
 
-function oldestOfGreediest(
-  open: ReadonlyMap<Digest, Place>,
-  places: ReadonlyMap<PublicKey, number>,
-): readonly [Digest, Place] | undefined {
-  let found: readonly [Digest, Place] | undefined;
-  let most = 0;
-  for (const [id, place] of open) {
-    const theirs = places.get(place.update.record.publisher) ?? 0;
-    if (theirs > most) [found, most] = [[id, place], theirs];
+function chooseVictim(
+  open: ReadonlyMap<Digest, SlotUser>,
+  slots: ReadonlyMap<PublicKey, number>,
+): readonly [Digest, SlotUser] | undefined {
+  let victim: readonly [Digest, SlotUser] | undefined;
+  let mostSlots = 0;
+  for (const [id, upload] of open) {
+    const publisherSlots = slots.get(upload.update.record.publisher) ?? 0;
+    if (publisherSlots > mostSlots) [victim, mostSlots] = [[id, upload], publisherSlots];
   }
-  return found;
+  return victim;
 }

@@ -11,9 +11,9 @@ import type { WaitingDesk } from "./waiting.ts";
 import type { Ways } from "./ways.ts";
 
 type Handler = (request: FastifyRequest, reply: FastifyReply) => Promise<FastifyReply>;
-/** A handler that gets the publish desk, and the digests in the URL. */
-type DeskHandler = (
-  at: { readonly desk: Desk; readonly id: Digest; readonly digest: Digest },
+/** A handler that receives the upload service, and the digests in the URL. */
+type UploadHandler = (
+  target: { readonly desk: Desk; readonly id: Digest; readonly digest: Digest },
   request: FastifyRequest,
   reply: FastifyReply,
 ) => Promise<FastifyReply>;
@@ -30,87 +30,95 @@ export interface PublishingServices {
   readonly ways: Ways;
 }
 
-/** Serves publishers. Hosts that are not writers answer NOT_A_WRITER. */
-export function publishRoutes(server: FastifyInstance, now: () => PublishingServices): void {
-  const on = (handle: DeskHandler): Handler => withDesk(() => now().desk, handle);
-  const records = { bodyLimit: limits.messageBytesMax };
+/** Serves publishers. Hosts that are not writers respond with NOT_A_WRITER. */
+export function publishRoutes(server: FastifyInstance, current: () => PublishingServices): void {
+  const withUploads = (handle: UploadHandler): Handler =>
+    requireWriter(() => current().desk, handle);
+  const recordOptions = { bodyLimit: limits.messageBytesMax };
   server.post(
     base,
-    records,
-    on(async ({ desk }, request, reply) => {
+    recordOptions,
+    withUploads(async ({ desk }, request, reply) => {
       const opened = await desk.open(bodyOf(request));
-      const writer = now().fetches.name;
+      const writer = current().fetches.name;
       return answer(reply, opened.ok ? ok({ ...opened.value, writer }) : opened);
     }),
   );
-  server.post("/.smalti/v1/fetches", records, async (request, reply) =>
-    answer(reply, await now().fetches.fetch(bodyOf(request))),
+  server.post("/.smalti/v1/fetches", recordOptions, async (request, reply) =>
+    answer(reply, await current().fetches.fetch(bodyOf(request))),
   );
   server.post(
     "/.smalti/v1/policy",
-    records,
-    on(async (at, request, reply) => answer(reply, await at.desk.policy(bodyOf(request)))),
+    recordOptions,
+    withUploads(async (target, request, reply) =>
+      answer(reply, await target.desk.policy(bodyOf(request))),
+    ),
   );
   server.get(
     `${base}/:id/missing`,
-    on(async ({ desk: d, id }, _, reply) => {
-      const missing = await d.missing(id, limits.bulkDigestsMax);
+    withUploads(async ({ desk, id }, _, reply) => {
+      const missing = await desk.missing(id, limits.bulkDigestsMax);
       return missing.ok ? reply.send({ missing: missing.value }) : answer(reply, missing);
     }),
   );
   server.post(
     `${base}/:id/submit`,
-    on(async ({ desk: d, id }, _, reply) => answer(reply, await d.submit(id))),
+    withUploads(async ({ desk, id }, _, reply) => answer(reply, await desk.submit(id))),
   );
   server.get("/.smalti/v1/pending", (_, reply) =>
-    reply.header("cache-control", "no-store").send({ pending: now().approvals.rows() }),
+    reply.header("cache-control", "no-store").send({ pending: current().approvals.rows() }),
   );
   server.get("/.smalti/v1/waiting", async (_, reply) =>
-    reply.header("cache-control", "no-store").send(await now().waiting.report()),
+    reply.header("cache-control", "no-store").send(await current().waiting.report()),
   );
-  timelineRoute(server, () => now().ways);
-  server.post("/.smalti/v1/approvals", records, (request, reply) =>
-    answer(reply, now().approvals.approve(bodyOf(request))),
+  timelineRoute(server, () => current().ways);
+  server.post("/.smalti/v1/approvals", recordOptions, (request, reply) =>
+    answer(reply, current().approvals.approve(bodyOf(request))),
   );
-  contentRoutes(server, on);
+  contentRoutes(server, withUploads);
 }
 
-function timelineRoute(server: FastifyInstance, now: () => Ways): void {
+function timelineRoute(server: FastifyInstance, current: () => Ways): void {
   // Each request reads many batches.
   const searches = new FairLimiter(1);
   server.get(`${base}/:id/way`, async (request, reply) => {
     const { id } = request.params as { id: string };
     if (!isDigest(id)) return refuseCode(reply, "BAD_REQUEST", "an id must be 64 hex digits");
-    return answer(reply, await runFairly(request, searches, () => now().of(id)));
+    return answer(reply, await runFairly(request, searches, () => current().of(id)));
   });
 }
 
-function contentRoutes(server: FastifyInstance, on: (handle: DeskHandler) => Handler): void {
+function contentRoutes(
+  server: FastifyInstance,
+  withUploads: (handle: UploadHandler) => Handler,
+): void {
   server.put(
     `${base}/:id/changes`,
-    on(async ({ desk, id }, request, reply) =>
+    withUploads(async ({ desk, id }, request, reply) =>
       answer(reply, await desk.putChanges(id, request.raw)),
     ),
   );
   server.post(
     `${base}/:id/blobs`,
-    on(async ({ desk, id }, request, reply) => answer(reply, await desk.putBlobs(id, request.raw))),
+    withUploads(async ({ desk, id }, request, reply) =>
+      answer(reply, await desk.putBlobs(id, request.raw)),
+    ),
   );
   server.get(
     `${base}/:id/blobs/:digest`,
-    on(async ({ desk, id, digest }, _, reply) => {
+    withUploads(async ({ desk, id, digest }, _, reply) => {
       const offset = await desk.offset(id, digest);
       return offset.ok ? reply.send({ offset: offset.value }) : answer(reply, offset);
     }),
   );
   server.put(
     `${base}/:id/blobs/:digest`,
-    on(async ({ desk, id, digest }, request, reply) => {
+    withUploads(async ({ desk, id, digest }, request, reply) => {
       const offset = Number((request.query as { offset?: string }).offset ?? 0);
       if (!Number.isSafeInteger(offset) || offset < 0) {
         return refuseCode(reply, "BAD_REQUEST", "offset must be a number of bytes");
       }
-      const base = baseOf(request.query as Record<string, string>);
+      const base = parseSplice(request.query as Record<string, string>);
       if (base === "bad")
         return refuseCode(
           reply,
@@ -123,7 +131,7 @@ function contentRoutes(server: FastifyInstance, on: (handle: DeskHandler) => Han
   );
 }
 
-function baseOf({
+function parseSplice({
   base,
   prefix,
   suffix,
@@ -136,9 +144,9 @@ function baseOf({
     : "bad";
 }
 
-function withDesk(now: () => Desk | undefined, handle: DeskHandler): Handler {
+function requireWriter(current: () => Desk | undefined, handle: UploadHandler): Handler {
   return async (request, reply) => {
-    const desk = now();
+    const desk = current();
     if (desk === undefined) {
       return refuseCode(reply, "NOT_A_WRITER", "this host is a reader; publish to a writer");
     }

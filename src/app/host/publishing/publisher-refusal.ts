@@ -1,14 +1,14 @@
 import { type Fault, fail, type PublicKey, type Result } from "../../../core/base/index.ts";
 import { hourMs, hourOf, type MirrorState, mayWrite, quotaOf } from "../../../core/mirror/index.ts";
 
-/** What decides whether a writer takes content from a publisher. */
+/** The parts of a writer that decide whether it accepts content from a publisher. */
 export interface RefusingWriter {
   readonly state: MirrorState;
-  /** Why it takes nothing from others now. */
+  /** Why it accepts no submissions now. */
   readonly whyNot: Fault | undefined;
 }
 
-/** Returns why a writer takes no content for a tree from a publisher now, if there is a reason. */
+/** Returns why a writer refuses a publisher's content for a tree now; `undefined` if it accepts it. */
 export function publisherRefusal(
   { whyNot, state }: RefusingWriter,
   record: Parameters<typeof mayWrite>[1],
@@ -28,8 +28,8 @@ export function publisherRefusal(
 }
 
 /**
- * Whether a publisher has used up its updates of this hour. The order's clock stands still while nothing is ordered, so
- * this host's clock counts too.
+ * Whether a publisher has used up its updates for this hour. Order time stands still while nothing is ordered, so this
+ * host's clock counts too.
  */
 function isOverQuota({ taken, tsMs }: MirrorState, publisher: PublicKey, quota: number): boolean {
   const hour = hourOf(Math.max(tsMs, Date.now()));

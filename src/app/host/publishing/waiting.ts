@@ -17,9 +17,9 @@ import type { ContentFetcher } from "../content/index.ts";
 import type { WitnessReport } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 
-/** The first content of an update that a writer still fetches. */
-interface Lacking {
-  /** `undefined` if the writer lacks the list of changes itself. */
+/** The first blob of an update that a writer is still fetching. */
+interface MissingBlob {
+  /** `undefined` if the writer lacks the change list itself. */
   readonly path: string | undefined;
   readonly digest: Digest;
 }
@@ -31,17 +31,19 @@ interface WaitingUpdate {
   readonly publisher: PublicKey;
   /** Order time at which it was accepted, POSIX milliseconds. */
   readonly acceptedMs: number;
-  /** Writers that said in the order that they hold all of it. */
+  /** Writers that have ordered `held` for it. */
   readonly heldBy: readonly string[];
   /** How many more publishers must sign it. */
   readonly missingApprovals: number;
-  /** What this writer still fetches. */
-  readonly lacks?: Lacking;
-  /** False if this writer did not compare it with its store, because it is too large, or too many wait. */
+  /** What this writer is still fetching. */
+  readonly lacks?: MissingBlob;
+  /**
+   * False if this writer did not compare it with its store, because it is too large or too many updates are pending.
+   */
   readonly isCompared: boolean;
-  /** What this writer saw of it at its source. */
+  /** What this writer found when it checked the source of the import. */
   readonly witness?: WitnessReport;
-  /** Whether the writers still have to sign files of it, until when it waits for that, and why they cannot. */
+  /** Present while the writers have yet to sign its files: until when it waits for that, and why they cannot sign. */
   readonly unsigned?: { readonly untilMs?: number; readonly problem?: string };
   /** The embargo that released it. Such an update is never refused for a right that may return, and never expires. */
   readonly embargo?: Digest;
@@ -50,8 +52,8 @@ interface WaitingUpdate {
 }
 
 /**
- * All updates that wait. What the order says is of one batch, the same on every host: facts of different moments never
- * mix. `lacks` and `witness` are this host's own.
+ * The response of `/.smalti/v1/waiting`: all pending updates. The replicated facts are those after one batch, so they
+ * are the same on every host and never mix different moments. `lacks` and `witness` are local to this host.
  */
 interface WaitingReport {
   readonly commit: number;
@@ -62,10 +64,10 @@ interface WaitingReport {
 
 /** Updates in one report, and bytes of the change lists of one publisher that it compares with the store. */
 const [rowsMax, comparedBytesMax] = [1000, 2_000_000];
-/** After a report, it rests for so many times as long as that took. */
-const restFactor = 1;
+/** After a report, the service pauses for this multiple of the time that the report took. */
+const pauseFactor = 1;
 
-interface WaitingParts {
+interface WaitingDeps {
   readonly network: Network;
   readonly blobs: Pick<BlobStore, "has">;
   readonly fetcher: Pick<ContentFetcher, "lists">;
@@ -76,106 +78,114 @@ interface WaitingParts {
   readonly whyUnsigned: (id: Digest) => string | undefined;
 }
 
-/** Says why updates do not appear yet. */
+/** Reports why pending updates are not published yet. */
 export class WaitingDesk {
-  readonly #of: WaitingParts;
-  readonly #one = new Limiter(1);
+  readonly #deps: WaitingDeps;
+  readonly #limiter = new Limiter(1);
   #next: Promise<WaitingReport> | undefined;
-  #restedMs = 0;
+  #pausedUntilMs = 0;
 
-  constructor(of: WaitingParts) {
-    this.#of = of;
+  constructor(deps: WaitingDeps) {
+    this.#deps = deps;
   }
 
   /**
-   * Returns a report that begins after this call, so that whoever asks again learns of a later moment. One is made at a
-   * time, however many ask.
+   * Returns a report that starts after this call, so that a repeated request sees a later moment. One report is created
+   * at a time, however many clients request one.
    */
   report(): Promise<WaitingReport> {
-    this.#next ??= this.#one.run(async () => {
-      const restMs = Math.max(0, this.#restedMs - performance.now());
-      await sleep(restMs, undefined, { ref: false });
+    this.#next ??= this.#limiter.run(async () => {
+      const pauseMs = Math.max(0, this.#pausedUntilMs - performance.now());
+      await sleep(pauseMs, undefined, { ref: false });
       this.#next = undefined;
       const startMs = performance.now();
       try {
-        return await this.#make();
+        return await this.#createReport();
       } finally {
         const endMs = performance.now();
-        this.#restedMs = endMs + restFactor * (endMs - startMs);
+        this.#pausedUntilMs = endMs + pauseFactor * (endMs - startMs);
       }
     });
     return this.#next;
   }
 
-  async #make(): Promise<WaitingReport> {
-    const { network, role } = this.#of;
+  async #createReport(): Promise<WaitingReport> {
+    const { network, role } = this.#deps;
     const { pending, commit } = role.state;
     const updates: WaitingUpdate[] = [];
-    const left = new Map<PublicKey, number>();
-    for (const one of pending.values()) {
-      const record = updateOf(one.wire);
+    const budgets = new Map<PublicKey, number>();
+    for (const update of pending.values()) {
+      const record = updateOf(update.wire);
       if (record === undefined) continue;
       if (updates.length >= rowsMax) break;
-      // Nobody can use up what others may need.
-      const rest = (left.get(one.publisher) ?? comparedBytesMax) - record.changes.bytes;
-      if (rest >= 0) left.set(one.publisher, rest);
-      updates.push(await this.#rowOf(one, record, rest >= 0));
+      // Each publisher has its own budget, so none can use up what others need.
+      const remaining = (budgets.get(update.publisher) ?? comparedBytesMax) - record.changes.bytes;
+      if (remaining >= 0) budgets.set(update.publisher, remaining);
+      updates.push(await this.#describe(update, record, remaining >= 0));
     }
     return { commit: commit.index, needed: network.quorum, updates };
   }
 
-  async #rowOf(one: PendingUpdate, record: UpdateRecord, isSmall: boolean): Promise<WaitingUpdate> {
+  async #describe(
+    update: PendingUpdate,
+    record: UpdateRecord,
+    isSmall: boolean,
+  ): Promise<WaitingUpdate> {
     const { tree, changes } = record;
-    const { network, role, self, witnessOf } = this.#of;
-    const { id, publisher, acceptedMs, heldBy } = one;
+    const { network, role, self, witnessOf } = this.#deps;
+    const { id, publisher, acceptedMs, heldBy } = update;
     const isHeld = self === undefined || heldBy.has(self);
-    const lacks = isSmall && !isHeld ? await this.#lacking(changes) : undefined;
+    const lacks = isSmall && !isHeld ? await this.#firstMissing(changes) : undefined;
     const witness = witnessOf(id);
     return {
-      ...{ id, tree, publisher, acceptedMs, isCompared: isSmall || isHeld },
+      id,
+      tree,
+      publisher,
+      acceptedMs,
+      isCompared: isSmall || isHeld,
       heldBy: [...heldBy].map((author) => network.writers[author]?.name ?? ""),
-      missingApprovals: missingApprovals(role.state.policy, one, role.state.tsMs),
+      missingApprovals: missingApprovals(role.state.policy, update, role.state.tsMs),
       ...(lacks === undefined ? {} : { lacks }),
       ...(witness === undefined ? {} : { witness }),
-      ...this.#unsigned(one),
-      ...(await this.#released(id, record, isSmall)),
+      ...this.#signingStatus(update),
+      ...(await this.#embargoStatus(id, record, isSmall)),
     };
   }
 
-  async #released(
+  async #embargoStatus(
     id: Digest,
     record: UpdateRecord,
     isSmall: boolean,
   ): Promise<Pick<WaitingUpdate, "embargo" | "forbidden">> {
-    const { embargoes, policy, tsMs } = this.#of.role.state;
+    const { embargoes, policy, tsMs } = this.#deps.role.state;
     const [embargo] = [...embargoes].find(([, { awaited }]) => awaited === id) ?? [];
     if (embargo === undefined) return {};
     if (!mayWrite(policy, record, tsMs)) return { embargo, forbidden: record.tree };
-    const changes = isSmall ? await this.#changes(record.changes) : undefined;
+    const changes = isSmall ? await this.#readChanges(record.changes) : undefined;
     const paths = changes?.map(({ path }) => path) ?? [];
     const path = forbiddenPath(policy, record, { tsMs, paths });
     return path === undefined ? { embargo } : { embargo, forbidden: `${record.tree}/${path}` };
   }
 
-  #unsigned({ id, signatureWait }: PendingUpdate): Pick<WaitingUpdate, "unsigned"> {
+  #signingStatus({ id, signatureWait }: PendingUpdate): Pick<WaitingUpdate, "unsigned"> {
     if (signatureWait === undefined || signatureWait.kind === "ended") return {};
-    const problem = this.#of.whyUnsigned(id);
+    const problem = this.#deps.whyUnsigned(id);
     const until = signatureWait.kind === "deadline" ? { untilMs: signatureWait.untilMs } : {};
     return { unsigned: { ...until, ...(problem === undefined ? {} : { problem }) } };
   }
 
   /** Reads a change list; `undefined` if this host lacks it. */
-  async #changes({ digest }: ChangesRef): Promise<readonly Change[] | undefined> {
-    const { blobs, fetcher } = this.#of;
+  async #readChanges({ digest }: ChangesRef): Promise<readonly Change[] | undefined> {
+    const { blobs, fetcher } = this.#deps;
     if (!blobs.has(digest)) return undefined;
     const list = await fetcher.lists.read(digest).catch(() => undefined);
-    const read = list && (await runInSlices(list.read()));
-    return read?.ok === true ? read.value.changes : undefined;
+    const decoded = list && (await runInSlices(list.read()));
+    return decoded?.ok === true ? decoded.value.changes : undefined;
   }
 
-  async #lacking(list: ChangesRef): Promise<Lacking | undefined> {
-    const { blobs } = this.#of;
-    const changes = await this.#changes(list);
+  async #firstMissing(list: ChangesRef): Promise<MissingBlob | undefined> {
+    const { blobs } = this.#deps;
+    const changes = await this.#readChanges(list);
     if (changes === undefined) return { path: undefined, digest: list.digest };
     for (const { path, leaf } of changes)
       if (leaf?.kind === "file" && !blobs.has(leaf.digest)) return { path, digest: leaf.digest };

@@ -12,35 +12,35 @@ import type { Config } from "../config/index.ts";
 import type { WitnessReport } from "../gateway/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
-/** Pauses before a source that differed is checked again, milliseconds; the last one repeats. */
-const looks = [2_000, 10_000, 60_000, 600_000, 3_600_000] as const;
-const looksAtOnce = 4;
-const doubtsTold = 5;
+/** Delays before a source that differed is checked again, milliseconds; the last one repeats. */
+const retryDelaysMs = [2_000, 10_000, 60_000, 600_000, 3_600_000] as const;
+const checksAtOnce = 4;
+const mismatchesShownMax = 5;
 const reportsMax = 1024;
 
 /**
- * Checks at the source whether it has what an update claims to bring from there. It asks only the addresses in this
- * host's `[[import]]` settings, so a publisher cannot send it anywhere else.
+ * Checks that the source of an import has the content that an update claims to come from there. It contacts only the
+ * URLs in this host's `[[import]]` configuration, so a publisher cannot direct it anywhere else.
  */
 export class Witness {
   /** Bound: the `[[import]]` settings; constant. */
   readonly #imports: Config["import"];
   readonly #blobs: BlobStore;
-  /** Directory for the files of checks, used by nothing else. */
-  readonly #work: string;
+  /** Working directory of the checks, used by nothing else. */
+  readonly #workDirectory: string;
   readonly #log: Log;
   /**
-   * Bound: one per pending update of a configured import, up to `broughtBytesMax` of lists per publisher; ends with the
-   * update.
+   * Bound: one per pending update of a configured import, limited per publisher by the size of the change lists that
+   * are fetched at once; removed when the update finishes.
    */
   readonly #running = new Map<Digest, Promise<boolean>>();
   /** Bound: `reportsMax` (1024) updates; the oldest is dropped. */
   readonly #reports = new Map<Digest, WitnessReport>();
   readonly #stop = new AbortController();
-  /** Bound: one per check in `#running` beyond `looksAtOnce` (4). */
+  /** Bound: one per check in `#running` beyond `checksAtOnce` (4). */
   readonly #waiting: (() => void)[] = [];
-  #looking = 0;
-  #tidied: Promise<void> | undefined;
+  #activeChecks = 0;
+  #cleanup: Promise<void> | undefined;
 
   constructor({
     config,
@@ -55,7 +55,7 @@ export class Witness {
   }) {
     this.#imports = config.import;
     this.#blobs = store.blobs;
-    this.#work = join(dataDirectory, "witness");
+    this.#workDirectory = join(dataDirectory, "witness");
     this.#log = log;
   }
 
@@ -68,8 +68,8 @@ export class Witness {
   }
 
   /**
-   * Resolves with true once the source has the content of the update. Resolves with false if the update is finished
-   * before, if this host's settings do not name the source, or when the host stops.
+   * Resolves with true once the source has the content of the update. Resolves with false if the update finishes first,
+   * if this host's configuration does not name the source, or when the host stops.
    */
   async see(
     update: SignedUpdate,
@@ -78,36 +78,38 @@ export class Witness {
   ): Promise<boolean> {
     const running =
       this.#running.get(update.id) ??
-      this.#look(update, changes, hasOutcome).finally(() => this.#running.delete(update.id));
+      this.#checkUntilMatch(update, changes, hasOutcome).finally(() =>
+        this.#running.delete(update.id),
+      );
     this.#running.set(update.id, running);
     return running;
   }
 
-  async #look(
+  async #checkUntilMatch(
     update: SignedUpdate,
     list: EncodedChanges,
     hasOutcome: () => boolean,
   ): Promise<boolean> {
     const { tree, source } = update.record;
     const changes = await runInSlices(list.read());
-    const known = this.#imports.find(
-      (one) => one.tree === tree && one.kind === source?.kind && one.url === source.url,
+    const configured = this.#imports.find(
+      (entry) => entry.tree === tree && entry.kind === source?.kind && entry.url === source.url,
     );
-    if (known === undefined || !changes.ok) {
+    if (configured === undefined || !changes.ok) {
       this.#report(update.id, "not-asked", "this host's [[import]] settings name no such source");
       return false;
     }
     for (let i = 0; !hasOutcome() && !this.#stop.signal.aborted; i++) {
       this.#report(update.id, "looking", "");
-      const doubts = await this.#inTurn(() => this.#check(known, changes.value)).catch((error) => [
-        { path: "", why: error instanceof Error ? error.message : String(error) },
-      ]);
-      if (doubts.length === 0) {
+      const mismatches = await this.#limited(() => this.#check(configured, changes.value)).catch(
+        (error) => [{ path: "", why: error instanceof Error ? error.message : String(error) }],
+      );
+      if (mismatches.length === 0) {
         this.#report(update.id, "seen", "");
         return true;
       }
-      this.#report(update.id, "refused", textOf(doubts));
-      const waitMs = looks[Math.min(i, looks.length - 1)] ?? 0;
+      this.#report(update.id, "refused", describeMismatches(mismatches));
+      const waitMs = retryDelaysMs[Math.min(i, retryDelaysMs.length - 1)] ?? 0;
       await sleep(waitMs, undefined, { signal: this.#stop.signal, ref: false }).catch(
         () => undefined,
       );
@@ -115,25 +117,25 @@ export class Witness {
     return false;
   }
 
-  /** Runs a few checks at a time, because publishers could otherwise make this host flood a source. */
-  async #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    while (this.#looking >= looksAtOnce)
+  /** Limits concurrent checks, because publishers could otherwise make this host flood a source. */
+  async #limited<T>(work: () => Promise<T>): Promise<T> {
+    while (this.#activeChecks >= checksAtOnce)
       await new Promise<void>((done) => this.#waiting.push(done));
-    this.#looking++;
+    this.#activeChecks++;
     try {
       return await work();
     } finally {
-      this.#looking--;
+      this.#activeChecks--;
       this.#waiting.shift()?.();
     }
   }
 
   /** Removes what an interrupted check left behind. */
-  async #tidy(): Promise<void> {
-    await mkdir(this.#work, { recursive: true });
-    for (const name of await readdir(this.#work))
+  async #removeLeftovers(): Promise<void> {
+    await mkdir(this.#workDirectory, { recursive: true });
+    for (const name of await readdir(this.#workDirectory))
       if (/^(look|git|rsync)-/.test(name))
-        await rm(join(this.#work, name), { recursive: true, force: true });
+        await rm(join(this.#workDirectory, name), { recursive: true, force: true });
   }
 
   async #check(
@@ -144,34 +146,34 @@ export class Witness {
     const claims = changes.flatMap(({ path, leaf }): Claim[] =>
       leaf === undefined ? [] : [{ path, leaf }],
     );
-    this.#tidied ??= this.#tidy().catch((error) => {
+    this.#cleanup ??= this.#removeLeftovers().catch((error) => {
       // The next check tries again.
-      this.#tidied = undefined;
+      this.#cleanup = undefined;
       throw error;
     });
-    await this.#tidied;
-    const scratch = await mkdtemp(join(this.#work, "look-"));
+    await this.#cleanup;
+    const scratch = await mkdtemp(join(this.#workDirectory, "look-"));
     try {
       // Loaded on first use. Most hosts never need it, and it takes longer to load than everything else.
       const { openSource } = await import("../../shared/import/index.ts");
       const source = await openSource({ kind, url: from, known: url, also });
-      return await source.witness(claims, this.#seen(claims, scratch));
+      return await source.witness(claims, this.#updateContent(claims, scratch));
     } finally {
       await rm(scratch, { recursive: true, force: true });
     }
   }
 
-  #seen(claims: readonly Claim[], scratch: string): UpdateContent {
+  #updateContent(claims: readonly Claim[], scratch: string): UpdateContent {
     const leaves = new Map(claims.map(({ path, leaf }) => [path, leaf]));
     const digestOf = (path: string): Digest => {
       const leaf = leaves.get(path);
       if (leaf?.kind !== "file")
-        throw new CodedError("NOT_WITNESSED", `the update brings no file ${path}`);
+        throw new CodedError("NOT_WITNESSED", `the update contains no file ${path}`);
       return leaf.digest;
     };
     let count = 0;
     return {
-      work: this.#work,
+      work: this.#workDirectory,
       bytes: async (path, max) => {
         const digest = digestOf(path);
         if ((this.#blobs.size(digest) ?? 0) <= max) return this.#blobs.read(digest);
@@ -201,10 +203,11 @@ export class Witness {
   }
 }
 
-function textOf(doubts: readonly Mismatch[]): string {
-  const told = doubts
-    .slice(0, doubtsTold)
+function describeMismatches(mismatches: readonly Mismatch[]): string {
+  const shown = mismatches
+    .slice(0, mismatchesShownMax)
     .map(({ path, why }) => (path === "" ? why : `${path}: ${why}`));
-  const more = doubts.length > told.length ? [`and ${doubts.length - told.length} more`] : [];
-  return [...told, ...more].join("; ");
+  const more =
+    mismatches.length > shown.length ? [`and ${mismatches.length - shown.length} more`] : [];
+  return [...shown, ...more].join("; ");
 }

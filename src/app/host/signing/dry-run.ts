@@ -5,7 +5,8 @@ import { isUnsignable } from "./signing.ts";
 
 /**
  * Runs the writers' signing procedure on a publisher's files, with placeholder signatures. Returns why the writers will
- * not be able to sign them; `undefined` if they will. `rules` are those of the tree, `files` maps digests to local paths.
+ * not be able to sign them; `undefined` if they will. `rules` are the tree's signing rules; `files` maps digests to
+ * local paths.
  */
 export async function whyUnsignable(
   changes: readonly Change[],

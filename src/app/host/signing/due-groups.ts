@@ -1,20 +1,20 @@
 import { sha256 } from "../../../core/crypto/index.ts";
 
 /**
- * What is to be done for files, in groups that follow from the names of the files. If there is too much of it, the last
- * groups are forgotten: they are done later.
+ * Pending work on files, grouped by a hash of the path. If there is too much, the groups with the highest names are
+ * dropped, and a later pass handles them.
  */
 export class DueGroups<Due> {
-  /** Bound: one look at a tree: `dueMax` (100 000) files without a signature, or one group. */
+  /** Bound: `max` items (100 000 unsigned files) or a single group; lives for one scan of a tree. */
   readonly groups = new Map<string, Due[]>();
-  readonly #most: number;
-  /** The last group for which there is room. */
-  #to = "fff";
+  readonly #max: number;
+  /** The highest group name that is still accepted. */
+  #lastGroup = "fff";
   #count = 0;
 
-  /** Keeps up to `most`, or one group. */
-  constructor(most: number) {
-    this.#most = most;
+  /** Keeps up to `max` items, or a single group of any size. */
+  constructor(max: number) {
+    this.#max = max;
   }
 
   static nameOf(path: string): string {
@@ -22,11 +22,11 @@ export class DueGroups<Due> {
   }
 
   get to(): string {
-    return this.#to;
+    return this.#lastGroup;
   }
 
   takes(path: string): boolean {
-    return DueGroups.nameOf(path) <= this.#to;
+    return DueGroups.nameOf(path) <= this.#lastGroup;
   }
 
   add(path: string, due: readonly Due[]): void {
@@ -36,17 +36,17 @@ export class DueGroups<Due> {
     this.groups.set(name, group);
     group.push(...due);
     this.#count += due.length;
-    if (this.#count > this.#most && this.groups.size > 1) this.#makeRoom();
+    if (this.#count > this.#max && this.groups.size > 1) this.#dropUpperHalf();
   }
 
-  /** Forgets the last half of the groups. */
-  #makeRoom(): void {
+  /** Drops the upper half of the groups. */
+  #dropUpperHalf(): void {
     const names = [...this.groups.keys()].sort();
     const half = names.length >> 1;
     for (const name of names.slice(half)) {
       this.#count -= this.groups.get(name)?.length ?? 0;
       this.groups.delete(name);
     }
-    this.#to = names[half - 1] ?? "";
+    this.#lastGroup = names[half - 1] ?? "";
   }
 }

@@ -3,70 +3,74 @@ import { CodedError } from "../../../core/base/index.ts";
 /** A file that the writers sign. */
 export interface SignedFile {
   readonly path: string;
-  /** The whole content. Throws if it is too long for that. */
+  /** Reads the whole content. Throws UNSIGNABLE if it is too large. */
   text(): Promise<Uint8Array>;
-  /** The hash of the content and of what follows it. */
+  /** Hashes the content followed by the bytes `after`. */
   hash(algorithm: "sha512" | "blake2b512", after?: Uint8Array): Promise<Uint8Array>;
 }
 
-/** A joint key, and when it signs. */
+/** A threshold key, and the time and validity of its signature. */
 export interface Signatory {
   readonly name: string;
   readonly publicKey: Uint8Array;
-  /** The 8 bytes by which minisign and signify find the key, if it has others than its digest gives. */
+  /** The 8-byte key ID of minisign and signify, if it differs from the one derived from the public key. */
   readonly number?: Uint8Array | undefined;
   /** POSIX seconds. */
   readonly createdS: number;
   readonly timeS: number;
-  /** Days for which the signature counts; `undefined` if it always does. */
+  /** Days for which the signature is valid; `undefined` if it never expires. */
   readonly days?: number | undefined;
 }
 
-/** Files that signing brings, by path; `undefined`: one that must not be there. */
+/** The files that signing produces, by path. `undefined` marks a file that must not exist. */
 export type MadeFiles = ReadonlyMap<string, Uint8Array | undefined>;
 
-/** Makes the files of one form of signatures. It yields what is to be signed, and gets the signatures. */
+/**
+ * Produces the files of one signature format. The generator yields the messages to sign, and is resumed with their
+ * signatures.
+ */
 export type Form = (
   file: SignedFile,
-  by: Signatory,
+  signatory: Signatory,
 ) => AsyncGenerator<readonly Uint8Array[], MadeFiles, readonly Uint8Array[]>;
 
-/** The signature for the only message that was yielded. */
+/** Returns the signature of the single message that was yielded. */
 export function only([signature]: readonly Uint8Array[]): Uint8Array {
   if (signature === undefined) throw new CodedError("INTERNAL", "each message gets a signature");
   return signature;
 }
 
-/** Length of the hashes that other forms sign. */
+/** Length of the hashes that other formats sign. */
 const hashBytes = 64;
 
 /**
- * The content of a file that is signed as it is. It must be a text that is nothing else that the key signs: otherwise its
- * publisher could get a signature for another file, for an update, or for the log. Throws UNSIGNABLE.
+ * Reads a file whose content is signed directly. It must be text that cannot be mistaken for anything else that the key
+ * signs: otherwise its publisher could obtain a signature for another file, for an update, or for the transparency log.
+ * Throws UNSIGNABLE.
  */
 export async function plainText(file: SignedFile): Promise<Uint8Array> {
   const content = await file.text();
-  const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+  const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
   const isText = (): boolean => {
     try {
       // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it looks for
-      return !/[\x00-\x08\x0b\x0c\x0e-\x1f]/.test(text.decode(content));
+      return !/[\x00-\x08\x0b\x0c\x0e-\x1f]/.test(decoder.decode(content));
     } catch {
       return false;
     }
   };
-  const isOther = content.length === hashBytes || Buffer.from(content).indexOf("smalti/") === 0;
-  if (content.at(-1) !== 10 || isOther || !isText())
+  const isAmbiguous = content.length === hashBytes || Buffer.from(content).indexOf("smalti/") === 0;
+  if (content.at(-1) !== 10 || isAmbiguous || !isText())
     throw new UnsignableError(
       file.path,
-      "this form takes texts that end with a newline, have another length than 64 bytes and do not begin with smalti/",
+      "this form requires text that ends with a newline, is not exactly 64 bytes long and does not begin with smalti/",
     );
   return content;
 }
 
-/** A file is not what its form of signatures needs. */
+/** A file does not meet the requirements of its signature format. */
 export class UnsignableError extends CodedError {
-  constructor(path: string, why: string) {
-    super("UNSIGNABLE", `${path} cannot be signed: ${why}`);
+  constructor(path: string, reason: string) {
+    super("UNSIGNABLE", `${path} cannot be signed: ${reason}`);
   }
 }

@@ -1,3 +1,13 @@
+/**
+ * Threshold signing on a host; the replicated rules are in `core/mirror/threshold`. Start with `threshold-signer.ts`:
+ * `ThresholdSigner` submits this writer's messages for distributed key generation (DKG), resharing and signature shares.
+ *
+ * Three components request signatures from it: `SignedUpdates` signs files before they are published, `Renewals` signs
+ * published files, such as `Release` files every day, and `SignedLog` signs checkpoints of the transparency log.
+ * `signature-formats.ts` and `openpgp.ts` write the formats of apt, Nix, OpenSSH, minisign, signify and signed notes.
+ * `ThresholdKeyService` lists the keys, and accepts the messages of shareholders that have left the committee.
+ */
+
 export { whyUnsignable } from "./dry-run.ts";
 export { keyTexts } from "./forms.ts";
 export { JointKeyDesk, jointKeyRoutes } from "./joint-key-desk.ts";

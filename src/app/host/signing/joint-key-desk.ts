@@ -33,7 +33,7 @@ export const thresholdKeyChannel: RelayChannel = {
   busyDetail: "too many messages are pending for this key; retry in a few seconds",
 };
 
-interface DeskParts {
+interface ThresholdKeyServiceDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly role: Role;
@@ -41,52 +41,52 @@ interface DeskParts {
   readonly archive: Pick<Archive, "outcome" | "leaf">;
 }
 
-/** Tells whether an ordered complaint may have revealed shares of a key. */
+/** Reports whether an ordered complaint may have revealed shares of a key. */
 interface Exposures {
   exposureOf(id: Digest): string;
 }
 
-/** A joint key, for whoever asks. */
+/** A threshold key in the response of `/.smalti/v1/joint-keys`. */
 export interface JointKeyRow {
   readonly name: string;
-  /** Absent while the writers make it. */
+  /** Absent until the DKG has finished. */
   readonly publicKey?: PublicKey;
   readonly createdS: number;
   /** The epoch whose writers can sign with it. */
   readonly epoch: number;
-  /** The key's signature under its own name, base64. */
+  /** The OpenPGP self-signature that binds the key to its name, base64. */
   readonly certificate?: string;
-  /** The number by which minisign and signify find it, if it was imported from there; base64. */
+  /** The key ID of minisign and signify, if the key was imported from there; base64. */
   readonly number?: string;
-  /** Requests for signatures that are not finished. */
+  /** Number of unfinished signing requests. */
   readonly open: number;
-  /** While the key is made or handed over: writers whose word about it is missing. */
+  /** During a DKG or a resharing: the writers whose message is missing. */
   readonly waitsFor?: readonly string[];
-  /** While the key is made: order time of the change that requested it, POSIX milliseconds. */
+  /** During the DKG: order time of the change that requested the key, POSIX milliseconds. */
   readonly requestedMs?: number | undefined;
   /** Whether an ordered complaint may have revealed shares. */
   readonly exposure: string;
-  /** Once the present writers have it: those that have not confirmed their shares, if there are any. */
+  /** Once the current writers hold the key: those that have not confirmed their shares, if there are any. */
   readonly unconfirmed?: readonly string[];
   /** With `unconfirmed`: the epochs whose writers keep their shares meanwhile. */
   readonly fallbackEpochs?: readonly number[];
 }
 
-/** Lists the joint keys, and takes what writers of an earlier epoch say about their shares. */
+/** Lists the threshold keys, and accepts resharing messages that writers of earlier epochs forward. */
 export class JointKeyDesk {
-  readonly #of: DeskParts;
+  readonly #deps: ThresholdKeyServiceDeps;
   readonly #exposures: Exposures;
   readonly #relay: MessageRelay;
 
-  constructor(deps: DeskParts, exposures: Exposures) {
-    this.#of = deps;
+  constructor(deps: ThresholdKeyServiceDeps, exposures: Exposures) {
+    this.#deps = deps;
     this.#exposures = exposures;
     this.#relay = new MessageRelay(deps, thresholdKeyChannel);
   }
 
   rows(): readonly JointKeyRow[] {
-    const { jointKeys, signings } = this.#of.role.state;
-    const present = this.#of.network.epoch;
+    const { jointKeys, signings } = this.#deps.role.state;
+    const currentEpoch = this.#deps.network.epoch;
     return [...jointKeys].map(
       ([name, { by, publicKey, createdS, epoch, certificate, number }]) => ({
         name,
@@ -97,16 +97,19 @@ export class JointKeyDesk {
         ...(certificate === undefined ? {} : { certificate: toBase64(certificate) }),
         ...(number === undefined ? {} : { number: toBase64(number) }),
         open: [...signings.values()].filter(({ key, isDone }) => key === name && !isDone).length,
-        ...(publicKey !== undefined && epoch === present
+        ...(publicKey !== undefined && epoch === currentEpoch
           ? this.#unconfirmed(name)
-          : { waitsFor: this.#missing(name) }),
+          : { waitsFor: this.#awaitedWriters(name) }),
       }),
     );
   }
 
-  /** Order time of the commit that decided a change. `createdS` will not do: an imported key brings its own. */
+  /**
+   * Order time of the commit that decided a change. `createdS` cannot be used: an imported key keeps its own creation
+   * time.
+   */
   #orderedMs(change: Digest): number | undefined {
-    const { archive } = this.#of;
+    const { archive } = this.#deps;
     for (let index = archive.outcome(change)?.leaf ?? -1; index >= 0; index--) {
       const stored = archive.leaf(index);
       const leaf = stored && decodeLeaf(stored);
@@ -117,57 +120,68 @@ export class JointKeyDesk {
   }
 
   #get(key: string): Uint8Array | undefined {
-    return this.#of.store.state.get(key);
+    return this.#deps.store.state.get(key);
   }
 
-  /** Writers that have not announced share keys, not dealt while dealings are missing, or not confirmed their shares. */
-  #missing(name: string): readonly string[] {
-    const { configuration } = this.#of.network;
-    const { state } = this.#of.role;
+  /**
+   * The writers that a DKG or resharing waits for: to announce share keys, to deal while dealings are missing, or to
+   * confirm their shares.
+   */
+  #awaitedWriters(name: string): readonly string[] {
+    const { configuration } = this.#deps.network;
+    const { state } = this.#deps.role;
     const view = { state, configuration, get: (key: string) => this.#get(key) };
     const [session] = sessionsOf(name, sharingsOf(name, view), view);
-    const done = session && (session.enoughMs > 0 ? session.agreed : session.dealings);
+    const responded = session && (session.enoughMs > 0 ? session.agreed : session.dealings);
     return configuration.members.flatMap((member, i) =>
-      (done?.has(i + 1) ?? state.shareKeys.has(member.blockKey)) ? [] : [member.name],
+      (responded?.has(i + 1) ?? state.shareKeys.has(member.blockKey)) ? [] : [member.name],
     );
   }
 
   #unconfirmed(name: string): Pick<JointKeyRow, "unconfirmed" | "fallbackEpochs"> {
     const stored = this.#get(stateKeys.jointNow(name));
     const current = stored && decodeCustody(stored);
-    const silent = this.#of.network.writers.filter((_, i) => current?.agreed.has(i + 1) === false);
-    if (silent.length === 0) return {};
+    const unconfirmed = this.#deps.network.writers.filter(
+      (_, i) => current?.agreed.has(i + 1) === false,
+    );
+    if (unconfirmed.length === 0) return {};
     const { fallbacks } = sharingsOf(name, { get: (key) => this.#get(key) });
     const fallbackEpochs = fallbacks.map(({ epoch }) => epoch);
-    return { unconfirmed: silent.map((writer) => writer.name), fallbackEpochs };
+    return { unconfirmed: unconfirmed.map((writer) => writer.name), fallbackEpochs };
   }
 
-  /** Has a word ordered. Faults: those of the word; NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY. */
+  /**
+   * Verifies a forwarded message and submits it. Faults: those of the message; NOT_A_WRITER, STOPPED, NOT_SIGNING,
+   * BUSY.
+   */
   take(wire: Uint8Array): Result<{ readonly ok: true }> {
-    const { network, verifier, role, store } = this.#of;
-    const word = readJointWord(wire);
-    if (!word.ok) return word;
+    const { network, verifier, role, store } = this.#deps;
+    const message = readJointWord(wire);
+    if (!message.ok) return message;
     const get = (key: string): Uint8Array | undefined => store.state.get(key);
     const { configuration, group } = network;
     const configurationOf = (epoch: number): EpochConfiguration | undefined =>
       epochOf(network, epoch)?.configuration;
     const context = { configuration, configurationOf, verifier, group, state: role.state, get };
-    const why = senderFault(word.value, context);
-    if (why !== undefined)
-      return fail(why, "the message is not from a shareholder of this key, or its round is over");
-    const { key, epoch, place, round, says } = word.value;
+    const faultCode = senderFault(message.value, context);
+    if (faultCode !== undefined)
+      return fail(
+        faultCode,
+        "the message is not from a shareholder of this key, or its round is over",
+      );
+    const { key, epoch, place, round, says } = message.value;
     const quota = `${key} ${epoch} ${place}`;
     return this.#relay.accept(wire, { name: `${round} ${says.kind}`, quota });
   }
 }
 
-/** Serves the list of joint keys, and takes words about their shares. */
-export function jointKeyRoutes(server: FastifyInstance, now: () => JointKeyDesk): void {
+/** Serves the list of threshold keys, and accepts messages from their shareholders. */
+export function jointKeyRoutes(server: FastifyInstance, current: () => JointKeyDesk): void {
   const { path } = thresholdKeyChannel;
   server.get(path, (_, reply) =>
-    reply.header("cache-control", "no-store").send({ keys: now().rows() }),
+    reply.header("cache-control", "no-store").send({ keys: current().rows() }),
   );
   server.post(path, { bodyLimit: limits.messageBytesMax }, (request, reply) =>
-    answer(reply, now().take(bodyOf(request))),
+    answer(reply, current().take(bodyOf(request))),
   );
 }

@@ -8,57 +8,60 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { SignerParts } from "./signing.ts";
 
-/** Paths of an update that are remembered: each takes time whenever something changes. */
-const seenMax = 1000;
+/** Paths that are watched for one update. Each costs a lookup whenever the trees change. */
+const watchedMax = 1000;
 
-/** A tree as it is now, whenever that is asked. */
+/** A live view of a tree: each call reads the newest state. */
 export class PresentTree {
-  readonly #of: Pick<SignerParts, "archive" | "role" | "store">;
+  readonly #deps: Pick<SignerParts, "archive" | "role" | "store">;
   readonly #name: string;
   /**
-   * Path → fingerprint of the file there; `undefined` if there was none. Bound: `seenMax` (1000) paths, for one update.
+   * Path → fingerprint of the expected file; `undefined` if there must be none. Bound: `watchedMax` (1000) paths, for
+   * one update.
    */
-  readonly #seen = new Map<string, ReturnType<typeof fingerprint> | undefined>();
-  #isAsSeen = true;
+  readonly #watched = new Map<string, ReturnType<typeof fingerprint> | undefined>();
+  #isUnchanged = true;
   #trees: Digest | undefined;
 
-  constructor(of: Pick<SignerParts, "archive" | "role" | "store">, name: string) {
-    this.#of = of;
+  constructor(deps: Pick<SignerParts, "archive" | "role" | "store">, name: string) {
+    this.#deps = deps;
     this.#name = name;
   }
 
   leafAt(path: string): Leaf | undefined {
-    const { archive, role } = this.#of;
-    const found = lookup(archive.directories, role.state.trees, [this.#name, ...path.split("/")]);
-    return found === undefined || found.kind === "directory" ? undefined : found;
+    const { archive, role } = this.#deps;
+    const entry = lookup(archive.directories, role.state.trees, [this.#name, ...path.split("/")]);
+    return entry === undefined || entry.kind === "directory" ? undefined : entry;
   }
 
-  /** {@link leafAt}; from then on, {@link isAsSeen} tells whether the path still has the same file, or none. */
+  /**
+   * Like {@link leafAt}, and watches the path: {@link isUnchanged} tells whether it still has the same file, or none.
+   */
   seenAt(path: string): Leaf | undefined {
     const leaf = this.leafAt(path);
-    if (this.#seen.size < seenMax) this.expect(path, leaf);
+    if (this.#watched.size < watchedMax) this.expect(path, leaf);
     return leaf;
   }
 
-  /** From then on, {@link isAsSeen} tells whether a path still has this file, or none. */
+  /** Watches a path: {@link isUnchanged} tells whether it still has this file, or none. */
   expect(path: string, leaf: Leaf | undefined): void {
-    this.#seen.set(path, leaf && fingerprint(leaf));
+    this.#watched.set(path, leaf && fingerprint(leaf));
   }
 
   get isAsSeen(): boolean {
-    const { trees } = this.#of.role.state;
-    if (this.#isAsSeen && trees !== this.#trees)
-      this.#isAsSeen = [...this.#seen].every(([path, before]) => {
-        const now = this.leafAt(path);
-        return (now && fingerprint(now)) === before;
+    const { trees } = this.#deps.role.state;
+    if (this.#isUnchanged && trees !== this.#trees)
+      this.#isUnchanged = [...this.#watched].every(([path, expected]) => {
+        const current = this.leafAt(path);
+        return (current && fingerprint(current)) === expected;
       });
     this.#trees = trees;
-    return this.#isAsSeen;
+    return this.#isUnchanged;
   }
 
-  /** Order time at which a path changed last, milliseconds; 0 if it never did. */
+  /** Order time at which a path last changed, milliseconds; 0 if it never did. */
   changedMs(path: string): number {
-    const stored = this.#of.store.state.get(stateKeys.lastChange(hashedPath(this.#name, path)));
+    const stored = this.#deps.store.state.get(stateKeys.lastChange(hashedPath(this.#name, path)));
     return stored === undefined ? 0 : readBigEndian(stored);
   }
 }

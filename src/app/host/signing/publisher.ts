@@ -15,10 +15,10 @@ import type { ContentHashes } from "./content-hashes.ts";
 import type { SignedChanges } from "./signed-files.ts";
 import type { SignerParts, Signing } from "./signing.ts";
 
-/** Small files that are stored at a time. */
+/** Small files that are stored with one write. */
 const smallAtOnce = 256;
 
-/** Something that the writers publish themselves. */
+/** An update that the writers publish themselves. */
 export interface Publication {
   readonly tree: string;
   readonly baseHeight: number;
@@ -31,25 +31,28 @@ export interface Publication {
   readonly onStored?: () => void;
 }
 
-/** What signs files, and publishes them. */
+/** The components that sign files and publish them. */
 export interface FileSigning {
   readonly signing: Signing;
   readonly publisher: Publisher;
   readonly hashes: ContentHashes;
 }
 
-/** Publishes updates of the writers themselves: a joint key signs them, and with the last part of that they appear. */
+/**
+ * Publishes the writers' own updates. A threshold key signs each one, and it is published when its last signature share
+ * is ordered.
+ */
 export class Publisher {
-  readonly #of: Pick<SignerParts, "network" | "store" | "fetcher">;
+  readonly #deps: Pick<SignerParts, "network" | "store" | "fetcher">;
   readonly #signing: Signing;
   /**
-   * New files that no update in the order names yet. Bound: the files of updates that are being signed, at most
-   * `updatesAtOnce` (8) and one per tree of rules; removed afterwards.
+   * Reference counts of new blobs that no ordered update names yet. Bound: the files of the updates that are being
+   * signed, at most `updatesAtOnce` (8) and one per tree with rules; removed afterwards.
    */
   readonly #reserved = new Map<Digest, number>();
 
-  constructor(of: Pick<SignerParts, "network" | "store" | "fetcher">, signing: Signing) {
-    this.#of = of;
+  constructor(deps: Pick<SignerParts, "network" | "store" | "fetcher">, signing: Signing) {
+    this.#deps = deps;
     this.#signing = signing;
   }
 
@@ -57,26 +60,29 @@ export class Publisher {
     return this.#reserved.has(digest);
   }
 
-  /** Stores what the writers publish themselves, and signs it. The last signature publishes it. */
-  async publish(of: Publication): Promise<void> {
-    const { store, fetcher, network } = this.#of;
-    const { tree, baseHeight, nonce, source, signed, by, isGone, onStored } = of;
+  /** Stores an update's files and signs the update. The last signature share publishes it. */
+  async publish(publication: Publication): Promise<void> {
+    const { store, fetcher, network } = this.#deps;
+    const { tree, baseHeight, nonce, source, signed, by, isGone, onStored } = publication;
     const list = { tree, baseHeight, changes: signed.changes };
     const bytes = await runInSlices(encodingChanges(list));
     const digest = sha256(bytes);
     const blobs = [...signed.blobs, { digest, bytes }];
     this.#reserve(blobs, 1);
     try {
-      await keep(store.blobs, blobs);
+      await storeBlobs(store.blobs, blobs);
       onStored?.();
       fetcher.lists.keep(digest, new EncodedChanges(bytes));
       const bodyWith = (nonce: string): Uint8Array =>
         updateBody({
-          ...{ group: network.group, publisher: by, tree, nonce },
+          group: network.group,
+          publisher: by,
+          tree,
+          nonce,
           changes: { digest, bytes: bytes.length },
           ...(source === undefined ? {} : { source }),
         });
-      const body = bodyWith(source === undefined ? nonce : this.#unspent(nonce, bodyWith));
+      const body = bodyWith(source === undefined ? nonce : this.#unusedNonce(nonce, bodyWith));
       const { name } = defined(this.#signing.keys.get(by), "a key that signs");
       await this.#signing.sign({ key: name, wanted: { kind: "update", body } }, isGone);
     } finally {
@@ -85,29 +91,29 @@ export class Publisher {
   }
 
   /**
-   * Returns the first nonce of a chain whose update has met no conflict. Such an update cannot be sent again,
-   * although the same changes may fit later. All writers see the same outcomes, so they take the same nonce.
+   * Returns the first nonce in a hash chain whose update has not had a conflict. Such an update cannot be resubmitted,
+   * although the same changes may apply later. All writers see the same outcomes, so they choose the same nonce.
    */
-  #unspent(first: string, bodyWith: (nonce: string) => Uint8Array): string {
+  #unusedNonce(first: string, bodyWith: (nonce: string) => Uint8Array): string {
     for (let nonce = first; ; nonce = sha256(utf8(nonce)).slice(0, first.length)) {
       const id = taggedDigest("update", bodyWith(nonce));
-      const stored = this.#of.store.state.get(stateKeys.update(id));
+      const stored = this.#deps.store.state.get(stateKeys.update(id));
       const record = stored && decodeOutcome(stored);
       if (record?.ok !== true || record.value.outcome !== "conflict") return nonce;
     }
   }
 
-  #reserve(blobs: SignedChanges["blobs"], by: number): void {
+  #reserve(blobs: SignedChanges["blobs"], delta: number): void {
     for (const { digest } of blobs) {
-      const count = (this.#reserved.get(digest) ?? 0) + by;
+      const count = (this.#reserved.get(digest) ?? 0) + delta;
       if (count > 0) this.#reserved.set(digest, count);
       else this.#reserved.delete(digest);
     }
   }
 }
 
-/** Stores files, the small ones by the hundred: each time costs a sync of the disk. */
-async function keep(store: BlobStore, blobs: SignedChanges["blobs"]): Promise<void> {
+/** Stores blobs. Small ones are written in batches, because each write costs a sync of the disk. */
+async function storeBlobs(store: BlobStore, blobs: SignedChanges["blobs"]): Promise<void> {
   const isSmall = ({ bytes }: { readonly bytes: Uint8Array }): boolean =>
     bytes.length <= limits.packedBlobBytesMax;
   const small = blobs.filter(isSmall);
@@ -117,9 +123,9 @@ async function keep(store: BlobStore, blobs: SignedChanges["blobs"]): Promise<vo
   }
   for (const { digest, bytes } of blobs) {
     if (isSmall({ bytes }) || store.has(digest)) continue;
-    const pieces = (async function* () {
+    const chunks = (async function* () {
       yield bytes;
     })();
-    await store.putLarge({ digest, size: bytes.length, offset: 0 }, pieces);
+    await store.putLarge({ digest, size: bytes.length, offset: 0 }, chunks);
   }
 }

@@ -22,68 +22,68 @@ import { signFiles } from "./signed-files.ts";
 import { GoneError, type SignerParts, type Signing } from "./signing.ts";
 
 const dayMs = 86_400_000;
-/** Time until files that could not be signed are tried again, at first and at most; longest time for some, milliseconds. */
-const [againMs, againMostMs, longestMs] = [60_000, 3_600_000, 120_000];
-/** Updates that are signed at a time, and how often the files are looked at until all are signed. */
+/** First and longest delay before unsigned files are retried, and the timeout for signing one group; milliseconds. */
+const [retryMs, retryMaxMs, timeoutMs] = [60_000, 3_600_000, 120_000];
+/** Updates that are signed concurrently, and the passes over a tree until all its files must be signed. */
 const [updatesAtOnce, passesMax] = [8, 5];
-/** Files that are looked at before those that lack nothing are forgotten, and those that are signed before others. */
+/** Files that are examined in one batch, and unsigned files that one pass collects. */
 const [coveredAtOnce, dueMax] = [10_000, 100_000];
 const filesPerStep = 1000;
-/** A signature takes up no more than this at the end of its file, bytes. */
+/** A signature occupies at most this many bytes at the end of its file. */
 const signatureBytesMax = 8192;
-/** Longer ones are no descriptions of a store path, bytes. */
+/** A larger file is not a `.narinfo`, bytes. */
 const narinfoBytesMax = 262_144;
 
-/** A file, and the rules that name it. */
-interface Covered {
+/** A file, and the signing rules that match it. */
+interface CoveredFile {
   readonly path: string;
   readonly leaf: Leaf;
   readonly rules: readonly KeyRule[];
 }
 
-/** A file that lacks a signature by a rule. */
-interface Due extends Pick<Covered, "path" | "leaf"> {
+/** A file that lacks the signature that a rule requires. */
+interface UnsignedFile extends Pick<CoveredFile, "path" | "leaf"> {
   readonly by: KeyRule;
-  /** What is now where its signatures will be. */
+  /** The current entries at the paths of its signatures. */
   readonly before: ReadonlyMap<string, Leaf | undefined>;
 }
 
-/** One time of looking at the files of a tree. */
-interface Run {
-  /** The order's day. */
+/** One attempt to sign the files of a tree. */
+interface Attempt {
+  /** The day in order time, counted from the Unix epoch. */
   readonly day: number;
-  /** Whether there is another day, or another rule. */
+  /** Whether the day or the rules have changed, or the attempt has failed. */
   readonly isOver: () => boolean;
-  /** Files that cannot be signed, with the form. */
+  /** Files that cannot be signed, each with the format. */
   readonly skipped: Set<string>;
 }
 
-/** For which rules, and which day, the files of a tree were looked at, and when to look again. */
-interface Looked {
+/** The rules and the day for which a tree was scanned (`inputs`), and when to scan it again. */
+interface TreeScan {
   readonly now: string;
   readonly againMs: number;
-  /** Attempts in a row at which not all files could be signed. */
+  /** Consecutive attempts that left files unsigned. */
   readonly failures: number;
 }
 
 /**
- * Signs files that are there already: those that a new rule names, and each day those whose signatures count for some days
- * only. So apt refuses a mirror that shows an old state. The day begins at midnight UTC, by the order's time.
+ * Signs files that are already published: those that a new rule matches, and, every day, those whose signatures expire.
+ * Expiry makes apt reject a mirror that serves an old state. A day begins at midnight UTC in order time.
  *
- * All writers must ask for the same signatures, though each sees the tree at another moment. So files are signed in groups
- * that follow from their names, and a file that changes disturbs only its own group.
+ * All writers must request the same signatures, although each sees the tree at a different moment. So files are signed
+ * in groups derived from their paths, and a file that changes disturbs only its own group.
  */
 export class Renewals {
-  readonly #of: SignerParts;
+  readonly #deps: SignerParts;
   readonly #signing: Signing;
   readonly #publisher: Publisher;
   readonly #hashes: ContentHashes;
-  /** Bound: one per tree with files that are signed. */
-  readonly #looked = new Map<string, Looked>();
-  readonly #oneTree = new Limiter(1, Number.POSITIVE_INFINITY);
+  /** Bound: one per tree with signing rules. */
+  readonly #scans = new Map<string, TreeScan>();
+  readonly #treeLimiter = new Limiter(1, Number.POSITIVE_INFINITY);
 
-  constructor(of: SignerParts, { signing, publisher, hashes }: FileSigning) {
-    this.#of = of;
+  constructor(deps: SignerParts, { signing, publisher, hashes }: FileSigning) {
+    this.#deps = deps;
     this.#hashes = hashes;
     this.#signing = signing;
     this.#publisher = publisher;
@@ -91,257 +91,309 @@ export class Renewals {
 
   look(): void {
     const day = Math.floor(this.#signing.nowMs / dayMs);
-    const all = signingRules(this.#of.role.state.policy);
+    const all = signingRules(this.#deps.role.state.policy);
     const rules = all.filter(({ key }) => this.#signing.keys.has(key));
-    // Signatures that end soon come first.
+    // Signatures that expire come first.
     const isUrgent = ({ rule }: KeyRule): number => Number(rule.days !== undefined);
     const sorted = rules.toSorted((a, b) => isUrgent(b) - isUrgent(a));
     const trees = new Set(sorted.map(({ rule }) => rule.tree));
-    for (const tree of this.#looked.keys()) if (!trees.has(tree)) this.#looked.delete(tree);
+    for (const tree of this.#scans.keys()) if (!trees.has(tree)) this.#scans.delete(tree);
     for (const tree of trees) {
-      const own = rules.filter(({ rule }) => rule.tree === tree);
-      const now = own.map(({ key, rule }) =>
+      const treeRules = rules.filter(({ rule }) => rule.tree === tree);
+      const inputs = treeRules.map(({ key, rule }) =>
         [key, writeRule(rule), ...(rule.days === undefined ? [] : [day])].join(" "),
       );
-      this.#lookAt(tree, own, { day, now: now.join("\n") });
+      this.#pollTree(tree, treeRules, { day, now: inputs.join("\n") });
     }
   }
 
-  #lookAt(
+  #pollTree(
     tree: string,
     rules: readonly KeyRule[],
     { day, now }: { readonly day: number; readonly now: string },
   ): void {
-    const before = this.#looked.get(tree);
-    const isNew = before?.now !== now;
-    if (!isNew && performance.now() < before.againMs) return;
-    const failures = isNew ? 0 : before.failures;
-    const set = (againMs: number, more = 0): void => {
-      if (this.#looked.get(tree)?.now === now)
-        this.#looked.set(tree, { now, againMs, failures: failures + more });
+    const previous = this.#scans.get(tree);
+    const isNew = previous?.now !== now;
+    if (!isNew && performance.now() < previous.againMs) return;
+    const failures = isNew ? 0 : previous.failures;
+    const scheduleRetry = (retryAtMs: number, newFailures = 0): void => {
+      if (this.#scans.get(tree)?.now === now)
+        this.#scans.set(tree, { now, againMs: retryAtMs, failures: failures + newFailures });
     };
-    this.#looked.set(tree, { now, againMs: Number.POSITIVE_INFINITY, failures });
-    const run = {
-      ...{ day, skipped: new Set<string>() },
-      // What a failed attempt had left to do is done by the next one.
+    this.#scans.set(tree, { now, againMs: Number.POSITIVE_INFINITY, failures });
+    const attempt = {
+      day,
+      skipped: new Set<string>(),
+      // The next attempt takes over the remaining work of a failed one.
       isOver: () => {
-        const present = this.#looked.get(tree);
-        return present?.now !== now || present.failures !== failures;
+        const scan = this.#scans.get(tree);
+        return scan?.now !== now || scan.failures !== failures;
       },
     };
-    this.#oneTree
-      .run(() => this.#signTree(tree, rules, run))
-      // Updates that were signed by the former rules may have appeared meanwhile.
-      .then(() => set(isNew ? performance.now() + againMs : Number.POSITIVE_INFINITY))
+    this.#treeLimiter
+      .run(() => this.#signTree(tree, rules, attempt))
+      // Updates that were signed under the previous rules may have been published meanwhile.
+      .then(() => scheduleRetry(isNew ? performance.now() + retryMs : Number.POSITIVE_INFINITY))
       .catch((error: unknown) => {
-        set(performance.now() + Math.min(againMostMs, againMs * 2 ** failures), 1);
-        this.#of.log.warn({ tree, reason: String(error) }, "cannot sign all files that are there");
+        scheduleRetry(performance.now() + Math.min(retryMaxMs, retryMs * 2 ** failures), 1);
+        this.#deps.log.warn(
+          { tree, reason: String(error) },
+          "cannot sign all published files of the tree; retrying later",
+        );
       });
   }
 
-  async #signTree(tree: string, rules: readonly KeyRule[], run: Run): Promise<void> {
-    for (let [pass, doneTo] = [0, ""]; pass < passesMax && !run.isOver(); ) {
-      const { groups, to } = await this.#dueIn(tree, rules, run);
+  async #signTree(tree: string, rules: readonly KeyRule[], attempt: Attempt): Promise<void> {
+    for (let [pass, lastSignedGroup] = [0, ""]; pass < passesMax && !attempt.isOver(); ) {
+      const { groups, to } = await this.#findUnsigned(tree, rules, attempt);
       const names = [...groups.keys()].sort();
       const [first] = names;
-      if (first === undefined || run.isOver()) return;
-      // Groups that were signed and are due again have changed meanwhile.
-      if (first <= doneTo) pass++;
-      doneTo = to;
-      const atOnce = new Limiter(updatesAtOnce, Number.POSITIVE_INFINITY);
+      if (first === undefined || attempt.isOver()) return;
+      // A group that was signed and is due again has changed meanwhile.
+      if (first <= lastSignedGroup) pass++;
+      lastSignedGroup = to;
+      const limiter = new Limiter(updatesAtOnce, Number.POSITIVE_INFINITY);
       const signing = names.map((name) =>
-        atOnce.run(() => this.#sign(tree, groups.get(name) ?? [], run)),
+        limiter.run(() => this.#sign(tree, groups.get(name) ?? [], attempt)),
       );
       await Promise.all(signing);
     }
-    if (!run.isOver()) throw new GoneError(`files of ${tree} change while they are signed`);
+    if (!attempt.isOver())
+      throw new GoneError(`files of ${tree} keep changing while they are signed`);
   }
 
-  /** Files of a tree that lack a signature: all, or those of the first groups if there are very many. */
-  async #dueIn(tree: string, rules: readonly KeyRule[], run: Run): Promise<DueGroups<Due>> {
-    const { archive, role } = this.#of;
-    const due = new DueGroups<Due>(dueMax);
-    const found = lookup(archive.directories, role.state.trees, [tree]);
-    if (found?.kind !== "directory") return due;
-    const leaves = leavesOf(archive.directories, found.root);
+  /**
+   * Finds the files of a tree that lack a signature: all of them, or those of the first groups if there are very many.
+   */
+  async #findUnsigned(
+    tree: string,
+    rules: readonly KeyRule[],
+    attempt: Attempt,
+  ): Promise<DueGroups<UnsignedFile>> {
+    const { archive, role } = this.#deps;
+    const due = new DueGroups<UnsignedFile>(dueMax);
+    const root = lookup(archive.directories, role.state.trees, [tree]);
+    if (root?.kind !== "directory") return due;
+    const leaves = leavesOf(archive.directories, root.root);
     for (;;) {
       const covered = await runInSlices(nextCovered(leaves, rules));
-      if (covered.length === 0 || run.isOver()) return due;
-      for (const one of covered)
-        if (due.takes(one.path)) due.add(one.path, await this.#dueOf(tree, one, run));
+      if (covered.length === 0 || attempt.isOver()) return due;
+      for (const file of covered)
+        if (due.takes(file.path))
+          due.add(file.path, await this.#missingSignatures(tree, file, attempt));
     }
   }
 
-  async #dueOf(tree: string, { path, leaf, rules }: Covered, run: Run): Promise<readonly Due[]> {
-    const now = new PresentTree(this.#of, tree);
-    const all = rules.flatMap((by): readonly Due[] => {
-      if (run.skipped.has(nameOf({ path, leaf, by }))) return [];
-      const before = new Map(placesOf(path, by).map((place) => [place, now.leafAt(place)]));
+  async #missingSignatures(
+    tree: string,
+    { path, leaf, rules }: CoveredFile,
+    attempt: Attempt,
+  ): Promise<readonly UnsignedFile[]> {
+    const liveTree = new PresentTree(this.#deps, tree);
+    const all = rules.flatMap((by): readonly UnsignedFile[] => {
+      if (attempt.skipped.has(skipKey({ path, leaf, by }))) return [];
+      const before = new Map(
+        signaturePaths(path, by).map((signaturePath) => [
+          signaturePath,
+          liveTree.leafAt(signaturePath),
+        ]),
+      );
       return [{ path, leaf, by, before }];
     });
-    const due: Due[] = [];
-    for (const one of all)
+    const due: UnsignedFile[] = [];
+    for (const file of all)
       try {
-        if (!(await this.#isSigned(now, one, run.day))) due.push(one);
+        if (!(await this.#isSigned(liveTree, file, attempt.day))) due.push(file);
       } catch (error) {
-        this.#of.log.warn({ tree, path, reason: String(error) }, "cannot read a signature");
+        this.#deps.log.warn({ tree, path, reason: String(error) }, "cannot read a signature");
       }
-    // Such a file is published again itself, after which all its signatures must be new.
+    // Under a rule with a timeout, the file itself is republished, so all its signatures must be renewed.
     return due.some(({ by }) => by.rule.patienceS !== undefined) ? all : due;
   }
 
-  async #isSigned(now: PresentTree, { path, by, before }: Due, day: number): Promise<boolean> {
+  async #isSigned(
+    liveTree: PresentTree,
+    { path, by, before }: UnsignedFile,
+    day: number,
+  ): Promise<boolean> {
     const { key, rule } = by;
-    const [[place, leaf] = [], ...others] = before;
-    const named = this.#signing.keys.get(key);
-    if (named === undefined || place === undefined) return true;
+    const [[signaturePath, leaf] = [], ...others] = before;
+    const thresholdKey = this.#signing.keys.get(key);
+    if (thresholdKey === undefined || signaturePath === undefined) return true;
     if (leaf?.kind !== "file") return false;
-    // `Release.gpg`, which is there unless the signature counts for some days only.
+    // `Release.gpg` must exist if and only if the signature never expires.
     if (others.some(([, other]) => (other === undefined) !== (rule.days !== undefined)))
       return false;
-    const changedMs = now.changedMs(place);
-    if (changedMs < now.changedMs(path)) return false;
+    const changedMs = liveTree.changedMs(signaturePath);
+    if (changedMs < liveTree.changedMs(path)) return false;
     if (rule.days !== undefined && changedMs < day * dayMs) return false;
-    // Somebody else may have made it.
-    const content = await this.#signatureIn(place, leaf, rule.form);
-    if (content === undefined) return place === path;
-    return isSignedBy(rule.form, content, { ...named, publicKey: fromHex(named.publicKey) });
-  }
-
-  /** The part of a file that has a signature; `undefined` if it is too long to be such a file. */
-  async #signatureIn(
-    place: string,
-    { digest, size }: Extract<Leaf, { kind: "file" }>,
-    form: KeyRule["rule"]["form"],
-  ): Promise<Uint8Array | undefined> {
-    const { blobs } = this.#of.store;
-    const hasText = form === "note" || /(^|\/)InRelease$/.test(place);
-    const most = form === "nix" ? narinfoBytesMax : signatureBytesMax;
-    if (size <= most) return blobs.read(digest);
-    if (!hasText) return undefined;
-    const pieces: Uint8Array[] = [];
-    for await (const piece of blobs.stream(digest, size - most, size)) pieces.push(piece);
-    return Buffer.concat(pieces);
-  }
-
-  /** Signs some files with one update. */
-  async #sign(tree: string, due: readonly Due[], run: Run): Promise<void> {
-    if (run.isOver()) return;
-    const [[place = ""] = []] = due[0]?.before ?? [];
-    const now = new PresentTree(this.#of, tree);
-    const beforeMs = now.changedMs(place);
-    for (const { path, leaf } of due) now.expect(path, leaf);
-    let endMs = Number.POSITIVE_INFINITY;
-    const isLate = (): boolean => performance.now() > endMs;
-    const isGone = (): boolean =>
-      now.changedMs(place) !== beforeMs || !now.isAsSeen || run.isOver() || isLate();
-    // To hash the files takes as long as it takes.
-    const onHashed = (): void => {
-      endMs = performance.now() + longestMs;
-    };
-    await this.#publish(tree, due, { day: run.day, isGone, onHashed }).catch((error: unknown) => {
-      if (!(error instanceof GoneError)) return this.#signApart(error, { tree, due, run });
-      if (isLate()) throw error;
-      return undefined;
+    // The signature may be by another key.
+    const content = await this.#readSignature(signaturePath, leaf, rule.form);
+    if (content === undefined) return signaturePath === path;
+    return isSignedBy(rule.form, content, {
+      ...thresholdKey,
+      publicKey: fromHex(thresholdKey.publicKey),
     });
   }
 
-  /** Signs files one by one, since one of them cannot be signed. */
-  async #signApart(
+  /** Reads the part of a file that holds the signature; `undefined` if the file is too large to be a signature file. */
+  async #readSignature(
+    signaturePath: string,
+    { digest, size }: Extract<Leaf, { kind: "file" }>,
+    form: KeyRule["rule"]["form"],
+  ): Promise<Uint8Array | undefined> {
+    const { blobs } = this.#deps.store;
+    const hasText = form === "note" || /(^|\/)InRelease$/.test(signaturePath);
+    const bytesMax = form === "nix" ? narinfoBytesMax : signatureBytesMax;
+    if (size <= bytesMax) return blobs.read(digest);
+    if (!hasText) return undefined;
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of blobs.stream(digest, size - bytesMax, size)) chunks.push(chunk);
+    return Buffer.concat(chunks);
+  }
+
+  /** Signs a group of files with one update. */
+  async #sign(tree: string, due: readonly UnsignedFile[], attempt: Attempt): Promise<void> {
+    if (attempt.isOver()) return;
+    const [[signaturePath = ""] = []] = due[0]?.before ?? [];
+    const liveTree = new PresentTree(this.#deps, tree);
+    const beforeMs = liveTree.changedMs(signaturePath);
+    for (const { path, leaf } of due) liveTree.expect(path, leaf);
+    let deadlineMs = Number.POSITIVE_INFINITY;
+    const isTimedOut = (): boolean => performance.now() > deadlineMs;
+    const isCancelled = (): boolean =>
+      liveTree.changedMs(signaturePath) !== beforeMs ||
+      !liveTree.isAsSeen ||
+      attempt.isOver() ||
+      isTimedOut();
+    // The timeout starts only once the files are hashed.
+    const onHashed = (): void => {
+      deadlineMs = performance.now() + timeoutMs;
+    };
+    await this.#publish(tree, due, { day: attempt.day, isGone: isCancelled, onHashed }).catch(
+      (error: unknown) => {
+        if (!(error instanceof GoneError))
+          return this.#signSeparately(error, { tree, due, run: attempt });
+        if (isTimedOut()) throw error;
+        return undefined;
+      },
+    );
+  }
+
+  /** Signs the files of a group one by one, because one of them cannot be signed. */
+  async #signSeparately(
     error: unknown,
-    { tree, due, run }: { readonly tree: string; readonly due: readonly Due[]; readonly run: Run },
+    {
+      tree,
+      due,
+      run: attempt,
+    }: { readonly tree: string; readonly due: readonly UnsignedFile[]; readonly run: Attempt },
   ): Promise<void> {
     const [first, ...others] = due;
     if (others.length > 0) {
-      for (const one of due) await this.#sign(tree, [one], run);
+      for (const file of due) await this.#sign(tree, [file], attempt);
       return;
     }
-    if (first !== undefined) run.skipped.add(nameOf(first));
-    this.#of.log.warn({ tree, path: first?.path, reason: String(error) }, "cannot sign a file");
+    if (first !== undefined) attempt.skipped.add(skipKey(first));
+    this.#deps.log.warn({ tree, path: first?.path, reason: String(error) }, "cannot sign a file");
   }
 
   async #publish(
     tree: string,
-    due: readonly Due[],
+    due: readonly UnsignedFile[],
     {
       day,
-      isGone,
+      isGone: isCancelled,
       onHashed,
     }: { readonly day: number; readonly isGone: () => boolean; readonly onHashed: () => void },
   ): Promise<void> {
-    const files = new Map<string, Due[]>();
-    for (const one of due) files.set(one.path, [...(files.get(one.path) ?? []), one]);
-    const now = new PresentTree(this.#of, tree);
+    const files = new Map<string, UnsignedFile[]>();
+    for (const file of due) files.set(file.path, [...(files.get(file.path) ?? []), file]);
+    const liveTree = new PresentTree(this.#deps, tree);
     const signed = await signFiles(
-      [...files].map(([path, [one]]) => ({ path, leaf: one?.leaf, expect: "anything" })),
+      [...files].map(([path, [file]]) => ({ path, leaf: file?.leaf, expect: "anything" })),
       {
         rulesOn: (path) => files.get(path)?.map(({ by }) => by) ?? [],
         keys: this.#signing.keys,
         timeOf: (path) => {
           const isDated = files.get(path)?.some(({ by }) => by.rule.days !== undefined);
-          return this.#timeOf(now.changedMs(path), isDated ? day : 0);
+          return this.#signatureTimeS(liveTree.changedMs(path), isDated ? day : 0);
         },
-        leafAt: (path) => now.leafAt(path),
-        ...{ isGone, blobs: this.#of.store.blobs, hashes: this.#hashes, work: (step) => step() },
+        leafAt: (path) => liveTree.leafAt(path),
+        isGone: isCancelled,
+        blobs: this.#deps.store.blobs,
+        hashes: this.#hashes,
+        work: (step) => step(),
         sign: (name, messages) => {
           onHashed();
-          return this.#signing.signMany(name, messages, isGone);
+          return this.#signing.signMany(name, messages, isCancelled);
         },
       },
     );
-    const before = new Map(due.flatMap((one) => [...one.before]));
+    const before = new Map(due.flatMap((file) => [...file.before]));
     const changes = signed.changes.flatMap((change): readonly Change[] => {
-      const own = files.get(change.path);
-      const [source] = own ?? [];
-      // Only where updates can appear unsigned, a file can change without its signature.
+      const fileEntries = files.get(change.path);
+      const [source] = fileEntries ?? [];
+      // A file can change without its signature only under a rule that lets updates be published unsigned.
       if (source !== undefined && change.leaf === source.leaf)
-        return own?.every(({ by }) => by.rule.patienceS === undefined)
+        return fileEntries?.every(({ by }) => by.rule.patienceS === undefined)
           ? []
           : [{ ...change, expect: fingerprint(source.leaf) }];
-      const present = before.get(change.path);
-      if (present === undefined && change.leaf === undefined) return [];
-      return [{ ...change, expect: present === undefined ? "absent" : fingerprint(present) }];
+      const existing = before.get(change.path);
+      if (existing === undefined && change.leaf === undefined) return [];
+      return [{ ...change, expect: existing === undefined ? "absent" : fingerprint(existing) }];
     });
-    const [by] = due.map((one): PublicKey => one.by.key);
+    const [by] = due.map((file): PublicKey => file.by.key);
     if (changes.length === 0 || by === undefined) return;
-    // The same signatures may have been there before, and are gone.
+    // The same signatures may have been published and removed before, so the nonce includes the time of the last
+    // change.
     const names = changes.map(({ path, leaf }) =>
-      [path, now.changedMs(path), leaf && fingerprint(leaf)].join(" "),
+      [path, liveTree.changedMs(path), leaf && fingerprint(leaf)].join(" "),
     );
     const nonce = sha256(Buffer.from([tree, ...names].join("\n"))).slice(0, 32);
-    const what = { tree, baseHeight: 0, nonce, signed: { ...signed, changes }, by, isGone };
-    await this.#publisher.publish(what);
+    const publication = {
+      tree,
+      baseHeight: 0,
+      nonce,
+      signed: { ...signed, changes },
+      by,
+      isGone: isCancelled,
+    };
+    await this.#publisher.publish(publication);
   }
 
-  /** The same time at every writer: not before the day, the file or the key. */
-  #timeOf(changedMs: number, day: number): number {
-    const made = [...this.#signing.keys.values()].map(({ createdS }) => createdS);
-    return Math.max((day * dayMs) / 1000, Math.ceil(changedMs / 1000), ...made);
+  /**
+   * The signature time, equal on every writer: the latest of the start of the day, the file's change and the creation
+   * of the keys.
+   */
+  #signatureTimeS(changedMs: number, day: number): number {
+    const createdTimes = [...this.#signing.keys.values()].map(({ createdS }) => createdS);
+    return Math.max((day * dayMs) / 1000, Math.ceil(changedMs / 1000), ...createdTimes);
   }
 }
 
-const nameOf = ({ path, leaf, by }: Omit<Due, "before">): string =>
+const skipKey = ({ path, leaf, by }: Omit<UnsignedFile, "before">): string =>
   `${by.rule.form} ${fingerprint(leaf)} ${path}`;
 
-/** Where the signatures of a file are: beside it, or in it. */
-function placesOf(path: string, { rule }: KeyRule): readonly string[] {
+/** The paths that hold a file's signatures: files beside it, or the file itself. */
+function signaturePaths(path: string, { rule }: KeyRule): readonly string[] {
   const beside = madeBeside(rule.form, path);
   return beside.length === 0 ? [path] : beside;
 }
 
-/** The next files that rules name, among those that `leaves` has left. */
+/** Collects the next files from `leaves` that match a rule. */
 function* nextCovered(
   leaves: Iterator<{ readonly path: string; readonly leaf: Leaf }>,
   rules: readonly KeyRule[],
-): Steps<readonly Covered[]> {
-  const found: Covered[] = [];
+): Steps<readonly CoveredFile[]> {
+  const files: CoveredFile[] = [];
   let count = 0;
   for (let next = leaves.next(); next.done !== true; next = leaves.next()) {
     const { path, leaf } = next.value;
     if (++count % filesPerStep === 0) yield filesPerStep;
-    const own = leaf.kind === "file" ? rulesOn(rules, path) : [];
-    if (own.length > 0) found.push({ path, leaf, rules: own });
-    if (found.length === coveredAtOnce) break;
+    const matching = leaf.kind === "file" ? rulesOn(rules, path) : [];
+    if (matching.length > 0) files.push({ path, leaf, rules: matching });
+    if (files.length === coveredAtOnce) break;
   }
-  return found;
+  return files;
 }

@@ -24,219 +24,234 @@ import { type MadeFiles, type SignedFile, UnsignableError } from "./form.ts";
 import { forms } from "./forms.ts";
 import type { Signing } from "./signing.ts";
 
-/** Files that are signed as a whole, or are changed, are at most so long, in bytes. */
+/** Largest file that a format may read into memory or rewrite, bytes. */
 const textBytesMax = 4 * 1024 * 1024;
-/** Files that are signed at a time, and their bytes as far as they are in memory. */
+/** Limits on a batch of files that are signed together: their number, and their bytes in memory. */
 const atOnceMax = { files: 1000, bytes: 4 * textBytesMax };
-/** What the signatures of one update may take up, bytes: until they appear, they are in memory. */
-const madeBytesMax = 64 * 1024 * 1024;
-/** The shortest signature of each form, bytes. */
-const leastBytes: Readonly<Record<SignatureForm, number>> = {
-  ...{ openpgp: 200, ssh: 250, minisign: 250, signify: 130, nix: 100, note: 100 },
+/** Total size of the signature files of one update, bytes. They stay in memory until it is published. */
+const generatedBytesMax = 64 * 1024 * 1024;
+/** The smallest signature of each format, bytes. */
+const signatureBytesMin: Readonly<Record<SignatureForm, number>> = {
+  openpgp: 200,
+  ssh: 250,
+  minisign: 250,
+  signify: 130,
+  nix: 100,
+  note: 100,
 };
-/** Changes of a list, however short. */
-const removalsFree = 64;
-const [pathsPerStep, madePerStep] = [1000, 100];
+/** A change list may have this many changes, however short they are. */
+const uncheckedChangesMax = 64;
+const [pathsPerStep, generatedPerStep] = [1000, 100];
 
 type FileLeaf = Extract<Leaf, { kind: "file" }>;
 
-/** How files are signed. */
-interface Task {
-  /** The rules by which a file is signed. */
+/** What {@link signFiles} needs from its caller. */
+interface SigningContext {
+  /** The rules that match a file. */
   readonly rulesOn: (path: string) => readonly KeyRule[];
   readonly keys: Signing["keys"];
-  /** When a file is signed, POSIX seconds. */
+  /** The signature time of a file, POSIX seconds. */
   readonly timeOf: (path: string) => number;
-  /** What is at a path now. */
+  /** The current entry at a path. */
   readonly leafAt: (path: string) => Leaf | undefined;
   readonly blobs: Pick<BlobStore, "read">;
   readonly hashes: Pick<ContentHashes, "of">;
   readonly sign: (key: string, messages: readonly Uint8Array[]) => Promise<readonly Uint8Array[]>;
-  /** Runs what takes processor and disk, when it is its turn. */
+  /** Runs work that uses CPU and disk, once the caller's limiter admits it. */
   readonly work: (step: () => Promise<void>) => Promise<void>;
-  /** Whether nobody needs the signatures any more. */
+  /** Whether the signatures are no longer needed. */
   readonly isGone: () => boolean;
 }
 
-/** A file to sign by a rule. */
-interface ToSign {
+/** A file, and the rule by which it must be signed. */
+interface FileToSign {
   readonly path: string;
   readonly leaf: FileLeaf;
   readonly by: KeyRule;
 }
 
-/** Nix writes its signature into the file itself. Others must sign what comes out. */
-const isInside = ({ by }: ToSign): boolean => by.rule.form === "nix";
+/** Nix writes its signature into the file itself. Other formats must sign the result. */
+const isEmbedded = ({ by }: FileToSign): boolean => by.rule.form === "nix";
 
-/** The content of a file: `written` if another signature is in it already. */
-function contentOf({ path, leaf }: ToSign, of: Task, written: Uint8Array | undefined): SignedFile {
-  const { blobs, hashes, isGone } = of;
-  const none = new Uint8Array(0);
+/** Gives a format access to a file. `rewritten` is its content if Nix has already added a signature. */
+function openFile(
+  { path, leaf }: FileToSign,
+  context: SigningContext,
+  rewritten: Uint8Array | undefined,
+): SignedFile {
+  const { blobs, hashes, isGone } = context;
+  const empty = new Uint8Array(0);
   return {
     path,
     text: async () => {
       if (leaf.size > textBytesMax)
-        throw new UnsignableError(path, `this form takes files up to ${textBytesMax} bytes`);
-      return written ?? blobs.read(leaf.digest);
+        throw new UnsignableError(path, `this form accepts files of up to ${textBytesMax} bytes`);
+      return rewritten ?? blobs.read(leaf.digest);
     },
-    hash: async (algorithm, after = none) =>
-      written === undefined
+    hash: async (algorithm, after = empty) =>
+      rewritten === undefined
         ? hashes.of(leaf, { algorithm, after, isGone })
-        : createHash(algorithm).update(written).update(after).digest(),
+        : createHash(algorithm).update(rewritten).update(after).digest(),
   };
 }
 
-/** A file whose signatures are being made. */
-interface Making {
+/** A file whose signatures are in progress. */
+interface SigningJob {
   readonly path: string;
   readonly key: string;
   readonly maker: AsyncGenerator<readonly Uint8Array[], MadeFiles, readonly Uint8Array[]>;
 }
 
-/** What signing files of a tree adds to a list of changes: new files, with their content. */
+/** A change list with the signature files added, and their content. */
 export interface SignedChanges {
   readonly changes: readonly Change[];
   readonly blobs: readonly { readonly digest: Digest; readonly bytes: Uint8Array }[];
 }
 
 /**
- * Signs the files that rules name among changes, and returns the changes with the files that this brings. Every writer
- * that does so gets the same ones: they ask for the same signatures, at the time of the order. Throws UNSIGNABLE.
+ * Signs the changed files that match a rule, and returns the changes together with the signature files. Every writer
+ * gets the same result, because all request the same signatures and use order time. Throws UNSIGNABLE.
  */
-export async function signFiles(changes: readonly Change[], of: Task): Promise<SignedChanges> {
-  const made = new Map<string, Uint8Array | undefined>();
+export async function signFiles(
+  changes: readonly Change[],
+  context: SigningContext,
+): Promise<SignedChanges> {
+  const generated = new Map<string, Uint8Array | undefined>();
   let bytes = 0;
-  const files = await runInSlices(filesToSign(changes, of, made));
-  for (const some of inBatches(files))
-    for (const signed of await finish(some, of, made))
+  const files = await runInSlices(listFilesToSign(changes, context, generated));
+  for (const batch of inBatches(files))
+    for (const signed of await signBatch(batch, context, generated))
       for (const [path, content] of signed) {
-        made.set(path, content);
+        generated.set(path, content);
         bytes += content?.length ?? 0;
-        if (bytes > madeBytesMax) throw tooLong(path);
+        if (bytes > generatedBytesMax) throw tooLargeError(path);
       }
-  return runInSlices(withMade(changes, made, of));
+  return runInSlices(addGenerated(changes, generated, context));
 }
 
-const tooLong = (path: string): UnsignableError =>
+const tooLargeError = (path: string): UnsignableError =>
   new UnsignableError(path, "the signed files of one update are too long together");
 
-/** The files to sign, those that nix signs first. Refuses too many of them before anything is signed. */
+/** The files to sign, those for Nix first. Rejects an update with too many before anything is signed. */
 class FilesToSign {
-  /** Bound: one update: a file for each rule. */
-  readonly #inside: ToSign[] = [];
-  /** Bound: one update: a file for each rule, `changesMax` in all. */
-  readonly #beside: ToSign[] = [];
-  /** Paths of the changes. Bound: one update: `changesMax` paths. */
-  readonly #listed = new Set<string>();
+  /** Bound: one entry per file and rule of one update. */
+  readonly #embedded: FileToSign[] = [];
+  /** Bound: one entry per file and rule of one update, `changesMax` in all. */
+  readonly #detached: FileToSign[] = [];
+  /** Paths of the changes. Bound: `changesMax`, for one update. */
+  readonly #changedPaths = new Set<string>();
   #count = 0;
   #bytes = 0;
 
   *list(changes: readonly Change[]): Steps<void> {
     for (const [i, { path }] of changes.entries()) {
       if (i % pathsPerStep === pathsPerStep - 1) yield pathsPerStep;
-      this.#listed.add(path);
+      this.#changedPaths.add(path);
     }
     this.#count = changes.length;
   }
 
-  add(file: ToSign): void {
+  add(file: FileToSign): void {
     const { path, by } = file;
-    const places = madeBeside(by.rule.form, path);
-    if (!places.every((place) => parsePath(place).ok))
+    const signaturePaths = madeBeside(by.rule.form, path);
+    if (!signaturePaths.every((signaturePath) => parsePath(signaturePath).ok))
       throw new UnsignableError(path, "the name of its signature would be too long");
-    (isInside(file) ? this.#inside : this.#beside).push(file);
-    const [place] = places;
-    if (place !== undefined && !this.#listed.has(place)) this.#count++;
-    this.#bytes += leastBytes[by.rule.form];
-    if (this.#count > limits.changesMax) throw tooMany();
-    if (this.#bytes > madeBytesMax) throw tooLong(path);
+    (isEmbedded(file) ? this.#embedded : this.#detached).push(file);
+    const [signaturePath] = signaturePaths;
+    if (signaturePath !== undefined && !this.#changedPaths.has(signaturePath)) this.#count++;
+    this.#bytes += signatureBytesMin[by.rule.form];
+    if (this.#count > limits.changesMax) throw tooManyError();
+    if (this.#bytes > generatedBytesMax) throw tooLargeError(path);
   }
 
-  get all(): readonly ToSign[] {
-    return [...this.#inside, ...this.#beside];
+  get all(): readonly FileToSign[] {
+    return [...this.#embedded, ...this.#detached];
   }
 }
 
-/** Lists the files to sign. What was signed and is gone takes its signatures along: they are `undefined` in `made`. */
-function* filesToSign(
+/**
+ * Lists the files to sign. Removing a signed file also removes its signatures: they become `undefined` in `generated`.
+ */
+function* listFilesToSign(
   changes: readonly Change[],
-  of: Task,
-  made: Map<string, Uint8Array | undefined>,
-): Steps<readonly ToSign[]> {
+  context: SigningContext,
+  generated: Map<string, Uint8Array | undefined>,
+): Steps<readonly FileToSign[]> {
   const files = new FilesToSign();
   yield* files.list(changes);
   for (const [i, { path, leaf }] of changes.entries()) {
     if (i % pathsPerStep === pathsPerStep - 1) yield pathsPerStep;
-    const rules = of.rulesOn(path).filter(({ key }) => of.keys.has(key));
+    const rules = context.rulesOn(path).filter(({ key }) => context.keys.has(key));
     if (leaf?.kind === "file") for (const by of rules) files.add({ path, leaf, by });
     else
-      for (const place of rules.flatMap(({ rule }) => madeBeside(rule.form, path)))
-        made.set(place, undefined);
+      for (const signaturePath of rules.flatMap(({ rule }) => madeBeside(rule.form, path)))
+        generated.set(signaturePath, undefined);
   }
   return files.all;
 }
 
-/** Bytes that each file in memory takes, beside a hash. */
-function textBytes({ path, leaf, by }: ToSign): number {
+/** Bytes of a file that are held in memory; 0 if its format needs only a hash. */
+function textBytes({ path, leaf, by }: FileToSign): number {
   const { form } = by.rule;
   const isText = form === "openpgp" ? /(^|\/)Release$/.test(path) : !/^(ssh|minisign)$/.test(form);
   return isText ? leaf.size : 0;
 }
 
-/** Divides the files, the same way at every writer. */
-function* inBatches(files: readonly ToSign[]): Generator<readonly ToSign[]> {
-  let some: ToSign[] = [];
+/** Divides the files into batches, identically on every writer. */
+function* inBatches(files: readonly FileToSign[]): Generator<readonly FileToSign[]> {
+  let batch: FileToSign[] = [];
   let bytes = 0;
-  for (const one of files) {
-    const [last] = some;
-    const isFull = some.length === atOnceMax.files || bytes + textBytes(one) > atOnceMax.bytes;
-    if (last !== undefined && (isFull || isInside(last) !== isInside(one))) {
-      yield some;
-      [some, bytes] = [[], 0];
+  for (const file of files) {
+    const [last] = batch;
+    const isFull = batch.length === atOnceMax.files || bytes + textBytes(file) > atOnceMax.bytes;
+    if (last !== undefined && (isFull || isEmbedded(last) !== isEmbedded(file))) {
+      yield batch;
+      [batch, bytes] = [[], 0];
     }
-    some.push(one);
-    bytes += textBytes(one);
+    batch.push(file);
+    bytes += textBytes(file);
   }
-  if (some.length > 0) yield some;
+  if (batch.length > 0) yield batch;
 }
 
-function makingOf(file: ToSign, of: Task, made: MadeFiles): Making {
+function startJob(file: FileToSign, context: SigningContext, generated: MadeFiles): SigningJob {
   const { path, by } = file;
-  const { name, createdS, number } = defined(of.keys.get(by.key), "a key that signs");
+  const { name, createdS, number } = defined(context.keys.get(by.key), "a key that signs");
   const { form, days } = by.rule;
   const publicKey = fromHex(by.key);
-  const signatory = { name, createdS, number, publicKey, timeS: of.timeOf(path), days };
-  const isWritten = !isInside(file) && of.rulesOn(path).some(({ rule }) => rule.form === "nix");
-  const content = contentOf(file, of, isWritten ? made.get(path) : undefined);
+  const signatory = { name, createdS, number, publicKey, timeS: context.timeOf(path), days };
+  const isRewritten =
+    !isEmbedded(file) && context.rulesOn(path).some(({ rule }) => rule.form === "nix");
+  const content = openFile(file, context, isRewritten ? generated.get(path) : undefined);
   return { path, key: name, maker: forms[form](content, signatory) };
 }
 
-/** Goes through files step by step, so that many messages are signed together. */
-async function finish(
-  files: readonly ToSign[],
-  of: Task,
-  made: MadeFiles,
+/** Advances all files in lockstep, so that their messages are signed together. */
+async function signBatch(
+  files: readonly FileToSign[],
+  context: SigningContext,
+  generated: MadeFiles,
 ): Promise<readonly MadeFiles[]> {
   const done: MadeFiles[] = [];
-  let open = files.map((one) => ({
-    ...makingOf(one, of, made),
+  let jobs = files.map((file) => ({
+    ...startJob(file, context, generated),
     signatures: [] as readonly Uint8Array[],
   }));
-  while (open.length > 0) {
-    const steps: (Making & { readonly messages: readonly Uint8Array[] })[] = [];
-    await of.work(async () => {
-      for (const { path, key, maker, signatures } of open) {
+  while (jobs.length > 0) {
+    const steps: (SigningJob & { readonly messages: readonly Uint8Array[] })[] = [];
+    await context.work(async () => {
+      for (const { path, key, maker, signatures } of jobs) {
         const step = await maker.next(signatures);
         if (step.done === true) done.push(step.value);
         else steps.push({ path, key, maker, messages: withinLimit(path, step.value) });
       }
     });
     const signed = new Map<string, Uint8Array[]>();
-    for (const key of new Set(steps.map((one) => one.key))) {
-      const messages = steps.filter((one) => one.key === key).flatMap((one) => one.messages);
-      signed.set(key, [...(await of.sign(key, messages))]);
+    for (const key of new Set(steps.map((step) => step.key))) {
+      const messages = steps.filter((step) => step.key === key).flatMap((step) => step.messages);
+      signed.set(key, [...(await context.sign(key, messages))]);
     }
-    open = steps.map(({ path, key, maker, messages }) => ({
+    jobs = steps.map(({ path, key, maker, messages }) => ({
       path,
       key,
       maker,
@@ -251,51 +266,51 @@ function withinLimit(path: string, messages: readonly Uint8Array[]): readonly Ui
   if (messages.every(({ length }) => length <= limits.signedBytesMax)) return messages;
   throw new UnsignableError(
     path,
-    `this form signs the content itself, which may have ${limits.signedBytesMax} bytes; choose one that signs its hash: minisign, ssh or openpgp`,
+    `this form signs the content itself, which is limited to ${limits.signedBytesMax} bytes; choose one that signs its hash: minisign, ssh or openpgp`,
   );
 }
 
-function* withMade(
+function* addGenerated(
   changes: readonly Change[],
-  made: MadeFiles,
-  { leafAt }: Task,
+  generated: MadeFiles,
+  { leafAt }: SigningContext,
 ): Steps<SignedChanges> {
   const blobs: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
-  const all = new Map<string, Change>();
+  const byPath = new Map<string, Change>();
   for (const [i, change] of changes.entries()) {
     if (i % pathsPerStep === pathsPerStep - 1) yield pathsPerStep;
-    all.set(change.path, change);
+    byPath.set(change.path, change);
   }
   let count = 0;
-  for (const [path, bytes] of made) {
-    // Each one is looked up or hashed.
-    if (++count % madePerStep === 0) yield pathsPerStep;
+  for (const [path, bytes] of generated) {
+    // Each file costs a lookup or a hash.
+    if (++count % generatedPerStep === 0) yield pathsPerStep;
     if (bytes === undefined) {
-      remove(path, leafAt(path), all);
+      addRemoval(path, leafAt(path), byPath);
       continue;
     }
     const digest = sha256(bytes);
     blobs.push({ digest, bytes });
     const leaf = { kind: "file", digest, size: bytes.length, executable: false } as const;
-    // Where a form changes the file itself, the publisher's expectation still holds.
-    all.set(path, { path, leaf, expect: all.get(path)?.expect ?? "anything" });
+    // Where a format rewrites the file itself, the publisher's precondition still applies.
+    byPath.set(path, { path, leaf, expect: byPath.get(path)?.expect ?? "anything" });
   }
-  if (all.size > limits.changesMax) throw tooMany();
-  return { changes: [...all.values()], blobs };
+  if (byPath.size > limits.changesMax) throw tooManyError();
+  return { changes: [...byPath.values()], blobs };
 }
 
-const tooMany = (): CodedError =>
+const tooManyError = (): CodedError =>
   new CodedError(
     "UNSIGNABLE",
     `with its signatures, the update has more than ${limits.changesMax} files; publish it in parts`,
   );
 
 /**
- * Adds the removal of a file that is there. It may have been signed again meanwhile. Only short names need a fingerprint,
- * because a list of many would be too dense.
+ * Adds the removal of an existing file. The file may have been signed again meanwhile, so the removal has no
+ * precondition. Only a short path gets a fingerprint, because a list of many short changes would be too dense.
  */
-function remove(path: string, present: Leaf | undefined, all: Map<string, Change>): void {
-  if (present === undefined) return void all.delete(path);
-  const isDense = all.size > removalsFree && path.length < limits.bytesPerChangeMin;
-  all.set(path, { path, leaf: undefined, expect: isDense ? fingerprint(present) : "anything" });
+function addRemoval(path: string, existing: Leaf | undefined, byPath: Map<string, Change>): void {
+  if (existing === undefined) return void byPath.delete(path);
+  const isDense = byPath.size > uncheckedChangesMax && path.length < limits.bytesPerChangeMin;
+  byPath.set(path, { path, leaf: undefined, expect: isDense ? fingerprint(existing) : "anything" });
 }

@@ -15,98 +15,100 @@ import { noteLine } from "./forms.ts";
 import type { SignerParts, Signing } from "./signing.ts";
 
 /**
- * A checkpoint that was the newest one this long ago, or longer, was asked for too late, milliseconds. An honest writer
- * asks for the newest.
+ * A request for a checkpoint is stale if a newer height had existed for this long, milliseconds. An honest writer
+ * requests the newest checkpoint.
  */
-const lateMs = 60_000;
+const staleMs = 60_000;
 
 /**
- * Signs a checkpoint of the log for each new height. Programs for transparency logs of others (C2SP) want a signature by the
- * log's own key.
+ * Signs a checkpoint of the transparency log for each new height. Third-party tools for transparency logs (C2SP)
+ * require a signature by the log's own key.
  */
 export class SignedLog {
-  readonly #of: SignerParts;
+  readonly #deps: SignerParts;
   readonly #signing: Signing;
   /**
-   * The size that is being signed, by the name of its key. Bound: one per joint key, `jointKeysMax`; removed once its
+   * Key name → the log size that is being signed. Bound: one per threshold key, `jointKeysMax`; removed once its
    * checkpoint is signed.
    */
-  readonly #open = new Map<string, number>();
+  readonly #inProgress = new Map<string, number>();
 
-  constructor(of: SignerParts, signing: Signing) {
-    this.#of = of;
+  constructor(deps: SignerParts, signing: Signing) {
+    this.#deps = deps;
     this.#signing = signing;
   }
 
   look(): void {
-    for (const { key, trees } of this.#of.role.state.policy.publishers) {
+    for (const { key, trees } of this.#deps.role.state.policy.publishers) {
       const name = trees.includes(logRule) ? this.#signing.keys.get(key)?.name : undefined;
-      if (name !== undefined && !this.#open.has(name)) this.#sign(name);
+      if (name !== undefined && !this.#inProgress.has(name)) this.#sign(name);
     }
   }
 
   #sign(name: string): void {
-    const { role, network, store } = this.#of;
+    const { role, network, store } = this.#deps;
     const stored = store.state.get(stateKeys.signedCheckpoint(name));
-    const signed = stored === undefined ? 0 : decodeSignedCheckpoint(stored).size;
-    const due = this.#begun(name, signed) ?? this.#newest();
-    if (due === undefined || signed >= due.size) return;
+    const signedSize = stored === undefined ? 0 : decodeSignedCheckpoint(stored).size;
+    const due = this.#startedCheckpoint(name, signedSize) ?? this.#newestCheckpoint();
+    if (due === undefined || signedSize >= due.size) return;
     const { size, root } = due;
     const { origin, epoch } = network;
     const message = utf8(writeNote({ origin, epoch, size, root }, [], []).slice(0, -1));
     const wanted = { kind: "checkpoint", size, message } as const;
-    this.#open.set(name, size);
-    // If some writers began with another size, all go on with the first one in the order.
-    const isGone = (): boolean =>
+    this.#inProgress.set(name, size);
+    // If writers started with different sizes, all continue with the one that was ordered first.
+    const isCancelled = (): boolean =>
       role.state.jointKeys.get(name)?.epoch !== epoch ||
-      (this.#begun(name, signed)?.size ?? size) !== size;
+      (this.#startedCheckpoint(name, signedSize)?.size ?? size) !== size;
     this.#signing
-      .sign({ key: name, wanted }, isGone)
+      .sign({ key: name, wanted }, isCancelled)
       .catch(() => undefined)
-      .finally(() => this.#open.delete(name));
+      .finally(() => this.#inProgress.delete(name));
   }
 
-  /** The first checkpoint that others are having signed and somebody needs. All finish it before they begin the next. */
-  #begun(name: string, signed: number): DueRecord | undefined {
-    for (const [id, one] of this.#of.role.state.signings) {
-      const due = one.key === name && !one.isDone ? this.#dueIn(id) : undefined;
-      // Smaller and old ones would only be in the way.
-      if (due === undefined || due.size <= signed) continue;
-      const later = this.#heightAt(due.height + 1);
-      if (later === undefined || one.sinceMs < later.tsMs + lateMs) return due;
+  /** The first useful checkpoint whose signing other writers have started. All finish it before they start the next. */
+  #startedCheckpoint(name: string, signedSize: number): DueRecord | undefined {
+    for (const [id, request] of this.#deps.role.state.signings) {
+      const due =
+        request.key === name && !request.isDone ? this.#requestedCheckpoint(id) : undefined;
+      // Smaller and stale checkpoints would only delay the newest.
+      if (due === undefined || due.size <= signedSize) continue;
+      const nextHeight = this.#heightAt(due.height + 1);
+      if (nextHeight === undefined || request.sinceMs < nextHeight.tsMs + staleMs) return due;
     }
     return undefined;
   }
 
-  /** The checkpoint that a request is about; `undefined` if it is about something else. */
-  #dueIn(id: Digest): DueRecord | undefined {
-    const { state } = this.#of.store;
+  /** The checkpoint of a signing request; `undefined` if the request is for something else. */
+  #requestedCheckpoint(id: Digest): DueRecord | undefined {
+    const { state } = this.#deps.store;
     const stored = state.get(stateKeys.signing(id));
     const wanted = stored && decodeSigning(stored).wanted;
-    const known = wanted?.kind === "checkpoint" ? state.get(stateKeys.due(wanted.size)) : undefined;
-    const due = known && decodeDue(known);
+    const storedDue =
+      wanted?.kind === "checkpoint" ? state.get(stateKeys.due(wanted.size)) : undefined;
+    const due = storedDue && decodeDue(storedDue);
     return due?.ok === true ? due.value : undefined;
   }
 
   #heightAt(height: number): HeightRecord | undefined {
-    const stored = this.#of.store.state.get(stateKeys.height(height));
+    const stored = this.#deps.store.state.get(stateKeys.height(height));
     const record = stored && decodeHeightRecord(stored);
     return record?.ok === true ? record.value : undefined;
   }
 
-  /** The checkpoint that was due when the newest height was made: the same at every host. */
-  #newest(): DueRecord | undefined {
-    const { role, store } = this.#of;
+  /** The checkpoint that became due with the newest height. It is the same on every host. */
+  #newestCheckpoint(): DueRecord | undefined {
+    const { role, store } = this.#deps;
     const height = this.#heightAt(role.state.height);
     if (height === undefined) return undefined;
     const start = stateKeys.due(height.leaf + 1);
-    const [found] = store.state.range({ start, end: `${stateKeys.due(0).slice(0, 2)}~`, limit: 1 });
-    const due = found && decodeDue(found[1]);
+    const [entry] = store.state.range({ start, end: `${stateKeys.due(0).slice(0, 2)}~`, limit: 1 });
+    const due = entry && decodeDue(entry[1]);
     return due?.ok === true ? due.value : undefined;
   }
 }
 
-/** The newest signed checkpoint as a note, with the cosignatures of the writers. */
+/** Returns the newest signed checkpoint as a note, with the cosignatures of the writers. */
 export function signedCheckpointOf({
   network,
   archive,
@@ -121,9 +123,9 @@ export function signedCheckpointOf({
       : undefined;
     if (stored === undefined) continue;
     const { size, message, signature } = decodeSignedCheckpoint(stored);
-    const own = noteLine({ name: network.origin, publicKey: fromHex(key) }, signature);
-    const [, cosigned = ""] = archive.checkpoint(size)?.split("\n\n") ?? [];
-    return `${new TextDecoder().decode(message)}\n${own}${cosigned}`;
+    const signatureLine = noteLine({ name: network.origin, publicKey: fromHex(key) }, signature);
+    const [, cosignatures = ""] = archive.checkpoint(size)?.split("\n\n") ?? [];
+    return `${new TextDecoder().decode(message)}\n${signatureLine}${cosignatures}`;
   }
   return undefined;
 }

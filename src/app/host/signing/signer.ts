@@ -22,15 +22,15 @@ import { SignedLog } from "./signed-log.ts";
 import { SignedUpdates } from "./signed-updates.ts";
 import { GoneError, type NamedKey, type SignerParts, type Signing } from "./signing.ts";
 
-/** Time after which a word that is not ordered is said again, and longest time between two looks, milliseconds. */
-const [againMs, longestMs] = [2000, 60_000];
-/** Time until it looks again while others may still finish, milliseconds. */
-const soonMs = 30;
-/** Requests for signatures that one update makes at a time. */
+/** Delay before an unordered message is resubmitted, and the longest polling interval; milliseconds. */
+const [resubmitMs, pollMaxMs] = [2000, 60_000];
+/** Polling interval while this host waits for other writers to finish, milliseconds. */
+const pollMinMs = 30;
+/** Signing requests that one update runs concurrently. */
 const requestsAtOnce = 4;
 
-/** Something that this host wants signed, and whoever waits for it. */
-interface Wish {
+/** A signing request of this host, and the callbacks of the caller that waits for it. */
+interface PendingRequest {
   readonly want: Want;
   readonly done: (signatures: readonly Uint8Array[]) => void;
   readonly isGone: () => boolean;
@@ -38,42 +38,42 @@ interface Wish {
 }
 
 /**
- * Does a writer's part for joint keys: makes them and hands them over with the others, and signs what is due. A host that
- * left the committee still hands over its share.
+ * Runs a writer's side of the threshold-key protocols: distributed key generation (DKG), resharing to the next
+ * committee, and threshold signing (FROST). A host that has left the committee still reshares its share.
  */
 export class JointSigner implements Service, Signing {
-  readonly #of: SignerParts;
+  readonly #deps: SignerParts;
   readonly #clock: OrderClock;
-  readonly #said = new RecentActions(againMs, 1);
+  readonly #recent = new RecentActions(resubmitMs, 1);
   readonly #relay: MessageRelay;
   readonly #resends = new ResendSchedule();
   /**
-   * Bound: `requestsAtOnce` (4) for each update that is being signed and each tree whose files are signed again, and
-   * two per joint key; removed once signed or given up.
+   * Bound: `requestsAtOnce` (4) for each update that is being signed and each tree whose signatures are renewed, and
+   * two per threshold key; removed once signed or cancelled.
    */
-  readonly #wishes = new Set<Wish>();
-  /** Whether something is wanted since the last look, or somebody gave up. */
-  #hasNewWish = false;
-  /** Keys whose names are being signed. Bound: one per joint key that the epoch had. */
+  readonly #requests = new Set<PendingRequest>();
+  /** Whether a request was added or cancelled since the last poll. */
+  #requestsChanged = false;
+  /** Keys whose self-signature is in progress. Bound: one per threshold key of this epoch. */
   readonly #certifying = new Set<PublicKey>();
   readonly #publisher: Publisher;
   readonly #updates: SignedUpdates;
   readonly #renewals: Renewals;
   readonly #signedLog: SignedLog;
   #holder: JointHolder | undefined;
-  /** The overdue DKG sessions for which this host has ordered a batch. Bound: one per joint key. */
-  #nudged: readonly string[] = [];
+  /** The overdue DKG sessions for which this host has ordered a batch. Bound: one per threshold key. */
+  #flushedSessions: readonly string[] = [];
 
-  constructor(of: SignerParts) {
-    this.#of = of;
-    this.#relay = new MessageRelay(of, thresholdKeyChannel);
-    this.#clock = new OrderClock(of.role.state.tsMs);
-    this.#publisher = new Publisher(of, this);
-    const hashes = new ContentHashes(of.store.blobs);
-    const parts = { signing: this, publisher: this.#publisher, hashes };
-    this.#updates = new SignedUpdates(of, parts);
-    this.#renewals = new Renewals(of, parts);
-    this.#signedLog = new SignedLog(of, this);
+  constructor(deps: SignerParts) {
+    this.#deps = deps;
+    this.#relay = new MessageRelay(deps, thresholdKeyChannel);
+    this.#clock = new OrderClock(deps.role.state.tsMs);
+    this.#publisher = new Publisher(deps, this);
+    const hashes = new ContentHashes(deps.store.blobs);
+    const fileSigning = { signing: this, publisher: this.#publisher, hashes };
+    this.#updates = new SignedUpdates(deps, fileSigning);
+    this.#renewals = new Renewals(deps, fileSigning);
+    this.#signedLog = new SignedLog(deps, this);
   }
 
   start(signal: AbortSignal): void {
@@ -85,82 +85,87 @@ export class JointSigner implements Service, Signing {
     return this.#updates.problemOf(id);
   }
 
-  /** Whether content is here for an update that is being signed. Garbage collection must keep it. */
+  /** Whether a blob belongs to an update that is being signed. Garbage collection must keep it. */
   reserves(digest: Digest): boolean {
     return this.#publisher.reserves(digest);
   }
 
   get nowMs(): number {
-    return this.#clock.read(this.#of.role.state.tsMs);
+    return this.#clock.read(this.#deps.role.state.tsMs);
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { network, newest, news, role, log } = this.#of;
-    // What an earlier epoch left open is settled in a later one.
+    const { network, newest, news, role, log } = this.#deps;
+    // Anything left open in an earlier epoch is settled in a later one.
     if (network !== newest) return;
     while (!signal.aborted && !news.isClosed) {
       const { jointKeys, signings, pending, shareKeys } = role.state;
-      let pauseMs = longestMs;
+      let pauseMs = pollMaxMs;
       if (jointKeys.size > 0)
-        pauseMs = await this.#look(signal).catch((error: unknown) => {
-          log.error({ reason: String(error) }, "cannot say what is due about joint keys");
-          return againMs;
+        pauseMs = await this.#poll(signal).catch((error: unknown) => {
+          log.error(
+            { reason: String(error) },
+            "cannot submit this host's messages for threshold keys",
+          );
+          return resubmitMs;
         });
-      const isNews = (): boolean => {
+      const hasChanged = (): boolean => {
         const { state } = role;
         this.#clock.read(state.tsMs);
         const isSame = state.jointKeys === jointKeys && state.signings === signings;
-        if (this.#hasNewWish || state.shareKeys !== shareKeys) return true;
+        if (this.#requestsChanged || state.shareKeys !== shareKeys) return true;
         return !isSame || (jointKeys.size > 0 && state.pending !== pending);
       };
-      await news.until(isNews, { ms: pauseMs, signal });
+      await news.until(hasChanged, { ms: pauseMs, signal });
     }
-    for (const { give } of this.#wishes) give(new GoneError("the epoch has ended"));
+    for (const { give } of this.#requests) give(new GoneError("the epoch has ended"));
   }
 
-  /** Says what is due. Returns the time until it should look again, milliseconds. */
-  async #look(signal: AbortSignal): Promise<number> {
-    const { network, role, store, writer } = this.#of;
-    this.#holder ??= await this.#newHolder();
-    this.#hasNewWish = false;
-    if (writer !== undefined) this.#wish();
+  /** Submits the pending DKG, resharing and signing messages. Returns the delay until the next poll, milliseconds. */
+  async #poll(signal: AbortSignal): Promise<number> {
+    const { network, role, store, writer } = this.#deps;
+    this.#holder ??= await this.#createHolder();
+    this.#requestsChanged = false;
+    if (writer !== undefined) this.#requestDueSignatures();
     this.#settle();
     const get = (key: string): Uint8Array | undefined => store.state.get(key);
     const { configuration, epoch } = network;
-    const wants = [...this.#wishes].map(({ want }) => want);
-    const words = this.#holder.look(
+    const wants = [...this.#requests].map(({ want }) => want);
+    const messages = this.#holder.look(
       { state: role.state, get, configuration },
       wants,
       performance.now(),
     );
-    for (const [name, body] of this.#resends.due(words, performance.now()))
+    for (const [name, body] of this.#resends.due(messages, performance.now()))
       await this.#relay.submit(name, body, signal);
-    const waits = this.#untilTimeMs() <= 0;
-    if (waits && this.#said.begin("time") === "new")
+    const needsBatch = this.#untilDeadlineMs() <= 0;
+    if (needsBatch && this.#recent.begin("time") === "new")
       this.#relay.submitLocally("time", messageKinds.timeUp, encodeTimeUp(epoch));
     this.#finishOverdue(this.#holder.overdue);
-    if (this.#holder.isPatient) return soonMs;
-    const pauseMs = words.size > 0 || waits || this.#wishes.size > 0 ? againMs / 2 : longestMs;
-    return Math.min(pauseMs, Math.max(soonMs, this.#untilTimeMs()));
+    if (this.#holder.isPatient) return pollMinMs;
+    const pauseMs =
+      messages.size > 0 || needsBatch || this.#requests.size > 0 ? resubmitMs / 2 : pollMaxMs;
+    return Math.min(pauseMs, Math.max(pollMinMs, this.#untilDeadlineMs()));
   }
 
   /** Orders one batch for overdue DKG sessions. A session that this does not finish waits for something else. */
   #finishOverdue(overdue: readonly string[]): void {
-    if (overdue.every((session) => this.#nudged.includes(session))) return;
-    const timeUp = encodeTimeUp(this.#of.network.epoch);
-    if (this.#relay.submitLocally("overdue", messageKinds.timeUp, timeUp)) this.#nudged = overdue;
+    if (overdue.every((session) => this.#flushedSessions.includes(session))) return;
+    const timeUp = encodeTimeUp(this.#deps.network.epoch);
+    if (this.#relay.submitLocally("overdue", messageKinds.timeUp, timeUp))
+      this.#flushedSessions = overdue;
   }
 
-  /** Finds out what is to be signed. */
-  #wish(): void {
+  /** Creates the signing requests that are due. */
+  #requestDueSignatures(): void {
     this.#certify();
     this.#updates.look();
     this.#renewals.look();
     this.#signedLog.look();
   }
 
-  async #newHolder(): Promise<JointHolder> {
-    const { network, keysDirectory, nodeKey, log } = this.#of;
+  async #createHolder(): Promise<JointHolder> {
+    const { network, keysDirectory, nodeKey, log } = this.#deps;
     // In this order: a share is saved before its block key is erased.
     const keys = await blockKeysIn(keysDirectory);
     const saved = await savedShares(keysDirectory);
@@ -179,60 +184,60 @@ export class JointSigner implements Service, Signing {
   }
 
   /** Time until a DKG session, or an update that waits for signatures, needs a batch, milliseconds. */
-  #untilTimeMs(): number {
-    const { pending } = this.#of.role.state;
-    const ends = [...pending.values()].flatMap(({ signatureWait }) =>
+  #untilDeadlineMs(): number {
+    const { pending } = this.#deps.role.state;
+    const deadlines = [...pending.values()].flatMap(({ signatureWait }) =>
       signatureWait?.kind === "deadline" ? [signatureWait.untilMs] : [],
     );
-    return Math.min(...ends, this.#holder?.finishesAtMs ?? Infinity) - this.nowMs;
+    return Math.min(...deadlines, this.#holder?.finishesAtMs ?? Infinity) - this.nowMs;
   }
 
-  // ── what is signed ──
+  // ── signing requests ──
 
-  /** The joint keys that exist, by their public keys. */
+  /** The threshold keys whose DKG has finished, by public key. */
   get keys(): ReadonlyMap<PublicKey, NamedKey> {
     return new Map(
-      [...this.#of.role.state.jointKeys].flatMap(([name, { publicKey, createdS, number }]) =>
+      [...this.#deps.role.state.jointKeys].flatMap(([name, { publicKey, createdS, number }]) =>
         publicKey === undefined ? [] : [[publicKey, { name, publicKey, createdS, number }]],
       ),
     );
   }
 
-  /** Resolves with the signatures, or rejects once nobody wants them any more. */
-  sign(want: Want, isGone: () => boolean): Promise<readonly Uint8Array[]> {
+  /** Resolves with the signatures, or rejects once the request is cancelled. */
+  sign(want: Want, isCancelled: () => boolean): Promise<readonly Uint8Array[]> {
     return new Promise((done, give) => {
-      this.#wishes.add({ want, done, isGone, give });
-      this.#lookSoon();
+      this.#requests.add({ want, done, isGone: isCancelled, give });
+      this.#wake();
     });
   }
 
   lookAgain(): void {
-    // Whoever gave up hears of it first.
-    setImmediate(() => this.#lookSoon());
+    // Deferred, so that the caller of a settled request runs first.
+    setImmediate(() => this.#wake());
   }
 
-  #lookSoon(): void {
-    this.#hasNewWish = true;
-    this.#of.news.notify();
+  #wake(): void {
+    this.#requestsChanged = true;
+    this.#deps.news.notify();
   }
 
-  /** Tells those who wait what became of it. */
+  /** Resolves the requests that are signed, and rejects those that are cancelled. */
   #settle(): void {
-    const get = (key: string): Uint8Array | undefined => this.#of.store.state.get(key);
-    for (const wish of this.#wishes) {
-      const { want, done, isGone, give } = wish;
-      const signatures = signaturesFor(want, { get, state: this.#of.role.state });
-      if (signatures === undefined && !isGone()) continue;
-      this.#wishes.delete(wish);
+    const get = (key: string): Uint8Array | undefined => this.#deps.store.state.get(key);
+    for (const pending of this.#requests) {
+      const { want, done, isGone: isCancelled, give } = pending;
+      const signatures = signaturesFor(want, { get, state: this.#deps.role.state });
+      if (signatures === undefined && !isCancelled()) continue;
+      this.#requests.delete(pending);
       this.lookAgain();
-      if (signatures === undefined) give(new GoneError("nobody waits for it any more"));
+      if (signatures === undefined) give(new GoneError("the signing request was cancelled"));
       else done(signatures);
     }
   }
 
-  /** Signs the names of keys, once for each. */
+  /** Requests the OpenPGP self-signature of each key that lacks one. */
   #certify(): void {
-    const { jointKeys } = this.#of.role.state;
+    const { jointKeys } = this.#deps.role.state;
     for (const [name, { publicKey, certificate, createdS }] of jointKeys) {
       if (publicKey === undefined || certificate !== undefined) continue;
       if (this.#certifying.has(publicKey)) continue;
@@ -243,11 +248,11 @@ export class JointSigner implements Service, Signing {
         createdS,
       });
       const want = { key: name, wanted: { kind: "certificate", message } } as const;
-      const isGone = (): boolean => {
-        const now = this.#of.role.state.jointKeys.get(name);
-        return now?.publicKey !== publicKey || now.certificate !== undefined;
+      const isCancelled = (): boolean => {
+        const current = this.#deps.role.state.jointKeys.get(name);
+        return current?.publicKey !== publicKey || current.certificate !== undefined;
       };
-      this.sign(want, isGone)
+      this.sign(want, isCancelled)
         .catch(() => undefined)
         .finally(() => this.#certifying.delete(publicKey));
     }
@@ -256,15 +261,15 @@ export class JointSigner implements Service, Signing {
   async signMany(
     key: string,
     messages: readonly Uint8Array[],
-    isGone: () => boolean,
+    isCancelled: () => boolean,
   ): Promise<readonly Uint8Array[]> {
-    const { needs } = signersOf(this.#of.network.configuration);
-    const requests = new Limiter(requestsAtOnce, Number.POSITIVE_INFINITY);
-    const parts = inParts(messages, messagesAtOnce(needs));
+    const { needs } = signersOf(this.#deps.network.configuration);
+    const limiter = new Limiter(requestsAtOnce, Number.POSITIVE_INFINITY);
+    const parts = splitIntoRequests(messages, messagesAtOnce(needs));
     const signed = await Promise.all(
-      parts.map((part) =>
-        requests.run(() =>
-          this.sign({ key, wanted: { kind: "messages", messages: part } }, isGone),
+      parts.map((batch) =>
+        limiter.run(() =>
+          this.sign({ key, wanted: { kind: "messages", messages: batch } }, isCancelled),
         ),
       ),
     );
@@ -272,26 +277,26 @@ export class JointSigner implements Service, Signing {
   }
 }
 
-/** Divides messages into requests, the same way at every writer. Throws UNSIGNABLE if one is too long. */
-function inParts(
+/** Divides messages into requests, identically on every writer. Throws UNSIGNABLE if a message is too long. */
+function splitIntoRequests(
   messages: readonly Uint8Array[],
-  most: number,
+  messagesMax: number,
 ): readonly (readonly Uint8Array[])[] {
   const parts: Uint8Array[][] = [];
-  let left = 0;
+  let bytesLeft = 0;
   for (const message of messages) {
     if (message.length > limits.signedBytesMax)
       throw new CodedError(
         "UNSIGNABLE",
-        `this form signs the content itself, which may have ${limits.signedBytesMax} bytes; choose one that signs its hash: minisign, ssh or openpgp`,
+        `this form signs the content itself, which is limited to ${limits.signedBytesMax} bytes; choose one that signs its hash: minisign, ssh or openpgp`,
       );
     const last = parts.at(-1);
-    if (last === undefined || last.length >= most || message.length > left) {
+    if (last === undefined || last.length >= messagesMax || message.length > bytesLeft) {
       parts.push([message]);
-      left = limits.signedBytesMax - message.length;
+      bytesLeft = limits.signedBytesMax - message.length;
     } else {
       last.push(message);
-      left -= message.length;
+      bytesLeft -= message.length;
     }
   }
   return parts;

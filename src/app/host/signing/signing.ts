@@ -9,7 +9,7 @@ import type { Role, WriterRole } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
-/** A joint key as it stands in the state. */
+/** A threshold key as the replicated state records it. */
 export interface NamedKey {
   readonly name: string;
   readonly publicKey: PublicKey;
@@ -17,14 +17,14 @@ export interface NamedKey {
   readonly number: Uint8Array | undefined;
 }
 
-/** What signing needs of its host. */
+/** What signing needs from its host. */
 export interface SignerParts {
   readonly network: Network;
   readonly nodeKey: { readonly publicKey: PublicKey; readonly signer: Signer };
   /** The same group in the newest epoch that this host knows. */
   readonly newest: Network;
   readonly role: Role;
-  /** The same, if this host is a writer. Others sign nothing, and at most hand over a share that they had. */
+  /** `role`, if this host is a writer. Other hosts sign nothing, and at most reshare a share from an earlier epoch. */
   readonly writer: WriterRole | undefined;
   readonly store: { readonly state: StateStore; readonly blobs: BlobStore };
   readonly archive: Archive;
@@ -34,27 +34,27 @@ export interface SignerParts {
   readonly log: Log;
 }
 
-/** Nobody needs a signature any more. */
+/** A signature is no longer needed. */
 export class GoneError extends Error {}
 
-/** Whether a file cannot be signed in the form that a rule names. */
+/** Whether an error says that a file cannot be signed in the format that a rule requires. */
 export const isUnsignable = (error: unknown): boolean =>
   error instanceof CodedError && error.code === "UNSIGNABLE";
 
-/** Has things signed by joint keys, as the duties see it that need that. */
+/** Threshold signing, as the services that request signatures see it. */
 export interface Signing {
-  /** The joint keys that exist, by their public keys. */
+  /** The threshold keys whose DKG has finished, by public key. */
   readonly keys: ReadonlyMap<PublicKey, NamedKey>;
-  /** The present time of the order, POSIX milliseconds. */
+  /** The estimated current order time, POSIX milliseconds. */
   readonly nowMs: number;
-  /** Finds out anew what is to be signed, since somebody who gave up may want something else now. */
+  /** Schedules another poll, because a caller that cancelled a request may now need a different one. */
   lookAgain(): void;
-  /** Resolves with the signatures, or rejects with a {@link GoneError} once `isGone()` holds. */
-  sign(want: Want, isGone: () => boolean): Promise<readonly Uint8Array[]>;
-  /** The same for any number of messages, in as many requests as they need. Throws UNSIGNABLE. */
+  /** Resolves with the signatures, or rejects with a {@link CancelledError} once `isCancelled()` is true. */
+  sign(request: Want, isCancelled: () => boolean): Promise<readonly Uint8Array[]>;
+  /** Signs any number of messages, in as many requests as they need. Throws UNSIGNABLE. */
   signMany(
     key: string,
     messages: readonly Uint8Array[],
-    isGone: () => boolean,
+    isCancelled: () => boolean,
   ): Promise<readonly Uint8Array[]>;
 }

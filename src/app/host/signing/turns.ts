@@ -1,46 +1,47 @@
 import type { Digest, PublicKey } from "../../../core/base/index.ts";
 
 /** An update whose files wait for signatures. */
-interface Waiting {
+interface UnsignedUpdate {
   readonly id: Digest;
   readonly publisher: PublicKey;
-  /** How much of the memory it takes up while it is signed. */
+  /** Its weight: a measure of the memory that it needs while it is signed. */
   readonly size: number;
-  /** How often signing it took too long. */
+  /** How often signing it timed out. */
   readonly failures: number;
 }
 
-/** Total size of the updates that are signed at a time, and of those of one publisher. A larger one is *long*. */
-const most = { all: 32, ofOne: 8 };
+/** Total weight of the updates that are signed concurrently: in all, and per publisher. A heavier update is *large*. */
+const weightMax = { all: 32, perPublisher: 8 };
 
 /**
- * Chooses the updates that are signed now, from all that wait, in the order of the state. Every writer chooses alike, also
- * after a restart: if each signed another update first, none would have a quorum. Publishers take turns, and an update that takes too long
- * lets others go first. A long one is signed beside no other one of its publisher and beside no other long one. So nobody
- * can stop the rest.
+ * Chooses which of the waiting updates, given in the order of the state, are signed now. Every writer makes the same
+ * choice, also after a restart: if each signed a different update first, none would reach a quorum. Publishers are
+ * served round-robin, and an update that timed out lets others go first. A large update is never signed beside another
+ * one of its publisher, nor beside another large one. So no publisher can block the rest.
  */
-export function turnsOf(waiting: readonly Waiting[]): ReadonlySet<Digest> {
-  const places = new Map<PublicKey, number>();
-  const ranked = waiting.map((one) => {
-    const place = places.get(one.publisher) ?? 0;
-    places.set(one.publisher, place + 1);
-    return { ...one, place };
+export function turnsOf(waiting: readonly UnsignedUpdate[]): ReadonlySet<Digest> {
+  const counts = new Map<PublicKey, number>();
+  const ranked = waiting.map((update) => {
+    const position = counts.get(update.publisher) ?? 0;
+    counts.set(update.publisher, position + 1);
+    return { ...update, position };
   });
-  ranked.sort((a, b) => a.failures - b.failures || a.place - b.place);
+  ranked.sort((a, b) => a.failures - b.failures || a.position - b.position);
   const chosen = new Set<Digest>();
   const sizes = new Map<PublicKey, number>();
-  let [size, hasLong] = [0, false];
-  for (const one of ranked) {
-    const isLong = one.size > most.ofOne;
-    const own = sizes.get(one.publisher) ?? 0;
-    const fits = isLong
-      ? own === 0 && !hasLong
-      : own + one.size <= most.ofOne && size + one.size <= most.all;
+  let [size, hasLarge] = [0, false];
+  for (const update of ranked) {
+    const isLarge = update.size > weightMax.perPublisher;
+    const publisherSize = sizes.get(update.publisher) ?? 0;
+    const fits = isLarge
+      ? publisherSize === 0 && !hasLarge
+      : publisherSize + update.size <= weightMax.perPublisher &&
+        size + update.size <= weightMax.all;
     if (!fits) continue;
-    chosen.add(one.id);
-    sizes.set(one.publisher, own + one.size);
-    if (isLong) hasLong = true;
-    else size += one.size;
+    chosen.add(update.id);
+    sizes.set(update.publisher, publisherSize + update.size);
+    if (isLarge) hasLarge = true;
+    else size += update.size;
   }
   return chosen;
 }

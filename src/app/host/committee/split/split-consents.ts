@@ -14,20 +14,21 @@ export interface ConsentStorage {
 }
 
 /** The first line is the key of the host, so that a copy of its data consents for nobody else. Each other line is a plan. */
-const fileOf = ({ dataDirectory }: ConsentStorage): string => join(dataDirectory, "split-consents");
+const consentsFile = ({ dataDirectory }: ConsentStorage): string =>
+  join(dataDirectory, "split-consents");
 
 /** Replaces the plans to which the operator has consented. They are durable when the promise resolves. */
 export function saveConsents(storage: ConsentStorage, plans: readonly SplitPlan[]): Promise<void> {
   const lines = [storage.nodeKey.publicKey, ...plans.map(({ wire }) => toBase64(wire))];
-  return replaceFile(fileOf(storage), `${lines.join("\n")}\n`);
+  return replaceFile(consentsFile(storage), `${lines.join("\n")}\n`);
 }
 
-/** Gives a writer that starts the consents of its operator. It withdraws those whose plan has become outdated. */
+/** Restores the operator's consents when a writer starts. The writer withdraws those whose plan has become outdated. */
 export async function restoreConsents(
   host: ConsentStorage & { readonly network: Network; readonly verifier: Verifier },
   writer: Pick<WriterRole, "push">,
 ): Promise<void> {
-  const text = await readFile(fileOf(host), "utf8").catch((error: NodeJS.ErrnoException) => {
+  const text = await readFile(consentsFile(host), "utf8").catch((error: NodeJS.ErrnoException) => {
     if (error.code !== "ENOENT") throw error;
     return "";
   });

@@ -10,10 +10,10 @@ import { type HostStore, hopsIn, keepSplit } from "../../store/index.ts";
 import { SplitReachedError } from "../hops.ts";
 import { groupsAt } from "./split-groups.ts";
 
-/** Interval at which a host that joined a new group looks for the founding document of that group, milliseconds. */
-const seekEveryMs = 3000;
+/** Interval at which a host that joined a new group polls for the founding document of that group, milliseconds. */
+const pollEveryMs = 3000;
 
-interface FollowerParts {
+interface SplitFollowerDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly nodeKey: LoadedKey;
@@ -25,42 +25,43 @@ interface FollowerParts {
   readonly fatal: (error: unknown) => void;
 }
 
-/** Takes a writer into the group that it joined, once all members of the group have founded it. */
+/** Moves a writer into the group that it joined, once all members of the group have founded it. */
 export class SplitFollower implements Service {
-  readonly #parts: FollowerParts;
+  readonly #deps: SplitFollowerDeps;
 
-  constructor(parts: FollowerParts) {
-    this.#parts = parts;
+  constructor(deps: SplitFollowerDeps) {
+    this.#deps = deps;
   }
 
   start(signal: AbortSignal): void {
-    void every(seekEveryMs, signal, () => this.#seek());
+    void every(pollEveryMs, signal, () => this.#poll());
   }
 
-  async #seek(): Promise<void> {
-    const { network, nodeKey, writer } = this.#parts;
+  async #poll(): Promise<void> {
+    const { network, nodeKey, writer } = this.#deps;
     if (!writer.hasLeft) return;
     for (const { http, nodeKey: key } of network.writers) {
-      const found = key === nodeKey.publicKey ? undefined : await this.#ownGroupAt(http);
-      if (found !== undefined) return this.follow(found, true);
+      const document = key === nodeKey.publicKey ? undefined : await this.#fetchOwnGroup(http);
+      if (document !== undefined) return this.follow(document, true);
     }
   }
 
-  /** Asks a server for the founding document of this host's new group. */
-  async #ownGroupAt(http: string): Promise<Uint8Array | undefined> {
-    const { network, nodeKey } = this.#parts;
+  /** Fetches the founding document of this host's new group from a server. */
+  async #fetchOwnGroup(http: string): Promise<Uint8Array | undefined> {
+    const { network, nodeKey } = this.#deps;
     const keyOf = (author: Author): PublicKey | undefined => network.writers[author]?.nodeKey;
-    const groups = await groupsAt(http, this.#parts);
-    return groups.find(({ members }) => members.some((one) => keyOf(one) === nodeKey.publicKey))
-      ?.wire;
+    const groups = await groupsAt(http, this.#deps);
+    return groups.find(({ members }) =>
+      members.some((member) => keyOf(member) === nodeKey.publicKey),
+    )?.wire;
   }
 
   /**
-   * Keeps the founding document of a group. If this host is a member, its genesis names the group from now on, and the
-   * host has to start again.
+   * Stores the founding document of a group. If this host is a member, its genesis names the group from now on, and the
+   * host must restart.
    */
   async follow(wire: Uint8Array, isMine: boolean): Promise<void> {
-    const { network, store, news, genesisFile, genesisText, fatal } = this.#parts;
+    const { network, store, news, genesisFile, genesisText, fatal } = this.#deps;
     try {
       if (keepSplit(store.state, wire)) news.notify();
       if (!isMine) return;

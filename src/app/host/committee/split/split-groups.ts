@@ -4,17 +4,17 @@ import type { Verifier } from "../../../../core/crypto/index.ts";
 import { readGroup, type SplitGroup } from "../../../../core/split/index.ts";
 import { askFields, type Reach, rowsOf } from "../../../shared/http/index.ts";
 
-/** Founding documents that are read from one answer. The others are ignored. */
+/** Founding documents that are read from one response. The others are ignored. */
 const documentsMax = 16;
 const timeoutMs = 2000;
 
 /**
- * Asks a host, which need not be honest, for the groups that split from a network. Returns those whose founding
- * documents verify; none if the host gives no usable answer.
+ * Fetches from an untrusted host the groups that split from a network. Returns those whose founding documents verify;
+ * none if the host sends no usable response.
  */
 export async function groupsAt(
   http: string,
-  by: {
+  deps: {
     readonly network: Network;
     readonly verifier: Verifier;
     readonly reach?: Reach | undefined;
@@ -22,12 +22,12 @@ export async function groupsAt(
   },
 ): Promise<readonly SplitGroup[]> {
   const url = `${http}/.smalti/splits.json`;
-  const { reach, signal } = by;
-  const asked = { timeoutMs, reach, ...(signal === undefined ? {} : { signal }) };
-  const report = await askFields(url, asked).catch(() => undefined);
+  const { reach, signal } = deps;
+  const options = { timeoutMs, reach, ...(signal === undefined ? {} : { signal }) };
+  const report = await askFields(url, options).catch(() => undefined);
   return rowsOf(report?.["groups"], documentsMax).flatMap(({ wire }) => {
     const document = typeof wire === "string" ? fromBase64(wire) : undefined;
-    const group = document && readGroup(document, by);
+    const group = document && readGroup(document, deps);
     return group?.ok ? [group.value] : [];
   });
 }

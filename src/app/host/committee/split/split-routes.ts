@@ -4,16 +4,18 @@ import { answer, bodyOf, refuseCode } from "../../gateway/index.ts";
 import type { SplitDesk } from "./split-service.ts";
 
 /** Serves what this host knows of splits. Clients need not trust it: founding documents verify by themselves. */
-export function splitRoutes(server: FastifyInstance, now: () => SplitDesk): void {
+export function splitRoutes(server: FastifyInstance, current: () => SplitDesk): void {
   server.get("/.smalti/splits.json", (_, reply) =>
-    reply.header("cache-control", "no-store").send(now().report()),
+    reply.header("cache-control", "no-store").send(current().report()),
   );
   server.post("/.smalti/v1/origins", async (request, reply) =>
-    answer(reply, now().admit(bodyOf(request))),
+    answer(reply, current().admit(bodyOf(request))),
   );
   server.get("/.smalti/v1/origins/:group", (request, reply) => {
     const { group } = request.params as { group: string };
     if (!isDigest(group)) return refuseCode(reply, "BAD_REQUEST", "a group must be 64 hex digits");
-    return reply.header("cache-control", "no-store").send({ admitted: now().isAdmitted(group) });
+    return reply
+      .header("cache-control", "no-store")
+      .send({ admitted: current().isAdmitted(group) });
   });
 }

@@ -33,7 +33,7 @@ const leaseAheadMs = 3_600_000;
 const outdatedPlan =
   "this host has newer certified updates than the plan, and they would be lost; propose another plan on this host: smalti split propose";
 
-interface SplitParts extends ConsentStorage {
+interface SplitDeps extends ConsentStorage {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly config: Pick<Config, "moniker" | "opinion">;
@@ -44,18 +44,18 @@ interface SplitParts extends ConsentStorage {
   readonly writer: WriterRole | undefined;
 }
 
-/** Shows the splits that a host knows of, and carries out the operator's decisions on them. */
+/** Reports the splits that a host knows of, and carries out the operator's decisions on them. */
 export class SplitDesk {
-  readonly #parts: SplitParts;
-  /** The consent in progress. Each one rewrites the same file, so they take turns. */
+  readonly #deps: SplitDeps;
+  /** The consent in progress. Each one rewrites the same file, so they run one after the other. */
   #consenting: Promise<unknown> = Promise.resolve();
 
-  constructor(parts: SplitParts) {
-    this.#parts = parts;
+  constructor(deps: SplitDeps) {
+    this.#deps = deps;
   }
 
   report(): SplitsReport {
-    const { network, config } = this.#parts;
+    const { network, config } = this.#deps;
     return {
       version: 1,
       host: config.moniker,
@@ -67,10 +67,10 @@ export class SplitDesk {
   }
 
   #plans(): readonly PlanRow[] {
-    const { writers } = this.#parts.network;
+    const { writers } = this.#deps.network;
     const names = (authors: readonly number[]): string[] =>
       authors.map((author) => writers[author]?.name ?? String(author));
-    const plans = this.#parts.writer?.plans ?? [];
+    const plans = this.#deps.writer?.plans ?? [];
     return plans.map(({ plan, joining, signed, founded }) => ({
       id: plan.id,
       size: plan.parent.size,
@@ -86,7 +86,7 @@ export class SplitDesk {
 
   /** Groups that split from this network or from one of its ancestors. */
   #groups(): readonly GroupRow[] {
-    const { store, network, verifier } = this.#parts;
+    const { store, network, verifier } = this.#deps;
     const rows: GroupRow[] = [];
     for (const wire of splitsIn(store.state)) {
       for (const ancestor of lineageOf(network)) {
@@ -99,16 +99,16 @@ export class SplitDesk {
 
   /** Proposes a split on the operator's request, and consents to it. `name`: a writer whose group this host prefers. */
   async propose(name?: string): Promise<Result<{ readonly id: Digest }>> {
-    const { config, archive, network, writer } = this.#parts;
+    const { config, archive, network, writer } = this.#deps;
     const parent = this.#parent();
     if (writer === undefined)
       return fail("NOT_A_WRITER", "this host is a reader; only writers take part in a split");
-    if (parent === undefined) return fail("NOT_FOUND", "nothing is certified here yet");
-    const friend = network.writers.find((one) => one.name === name)?.index;
+    if (parent === undefined) return fail("NOT_FOUND", "this host has no certified checkpoint yet");
+    const friend = network.writers.find((member) => member.name === name)?.index;
     if (name !== undefined && friend === undefined)
       return fail(
         "UNKNOWN_WRITER",
-        `no writer is named ${name}; they are: ${network.writers.map((one) => one.name).join(", ")}`,
+        `no writer is named ${name}; they are: ${network.writers.map((member) => member.name).join(", ")}`,
       );
     const proofs = new Map<Author, Uint8Array>();
     for (const { index, nodeKey } of network.writers) {
@@ -122,7 +122,7 @@ export class SplitDesk {
   }
 
   #parent(): SplitParent | undefined {
-    const { heads, network, store } = this.#parts;
+    const { heads, network, store } = this.#deps;
     const state = stateIn(store.state, stateKeys.certifiedState);
     const head = heads.newest;
     if (state === undefined || head === undefined || head.due.size !== state.log.size)
@@ -133,33 +133,34 @@ export class SplitDesk {
     return { group, epoch, size, root, note: head.note, height, commit, tsMs };
   }
 
-  /** Consents to a plan, which is known here or comes with the request. Resolves once the consent is durable. */
-  async join(what: Digest | Uint8Array): Promise<Result<{ readonly id: Digest }>> {
-    const { network, verifier, heads } = this.#parts;
-    const known = this.#parts.writer?.plans.find(({ plan }) => plan.id === what)?.plan;
-    const plan = what instanceof Uint8Array ? readPlan(what, { network, verifier }) : ok(known);
+  /** Consents to a plan, given by its id or in its wire encoding. Resolves once the consent is durable. */
+  async join(idOrWire: Digest | Uint8Array): Promise<Result<{ readonly id: Digest }>> {
+    const { network, verifier, heads } = this.#deps;
+    const known = this.#deps.writer?.plans.find(({ plan }) => plan.id === idOrWire)?.plan;
+    const plan =
+      idOrWire instanceof Uint8Array ? readPlan(idOrWire, { network, verifier }) : ok(known);
     if (!plan.ok) return plan;
-    if (plan.value === undefined) return fail("NOT_FOUND", "no such plan is known here");
+    if (plan.value === undefined) return fail("NOT_FOUND", "this host knows no such plan");
     if (plan.value.parent.size < (heads.newest?.due.size ?? 0))
       return fail("OUTDATED_PLAN", outdatedPlan);
     return this.#join(plan.value);
   }
 
   async #join(plan: SplitPlan): Promise<Result<{ readonly id: Digest }>> {
-    const { writer, network, verifier, nodeKey } = this.#parts;
+    const { writer, network, verifier, nodeKey } = this.#deps;
     const self = network.writers.find((member) => member.nodeKey === nodeKey.publicKey)?.index;
     if (writer === undefined || self === undefined)
       return fail("NOT_A_WRITER", "this host is a reader; only writers take part in a split");
-    // Clients of the new group let the old one vouch until this lease.
+    // Clients of the new group accept the old group's checkpoints until this lease.
     const last = certifiedBy({ network, verifier }, plan.parent.note);
     if (last.ok && 1000 * last.value.leaseS > Date.now() + leaseAheadMs)
       return fail(
         "BAD_REQUEST",
         "the checkpoint of the plan is dated in the future, or the clock of this host is slow; compare the clocks: smalti clock",
       );
-    const consented = this.#consenting.then(() => this.#consent(plan, writer, self));
-    this.#consenting = consented.catch(() => undefined);
-    return consented;
+    const consenting = this.#consenting.then(() => this.#consent(plan, writer, self));
+    this.#consenting = consenting.catch(() => undefined);
+    return consenting;
   }
 
   async #consent(
@@ -167,17 +168,17 @@ export class SplitDesk {
     writer: WriterRole,
     self: Author,
   ): Promise<Result<{ readonly id: Digest }>> {
-    const consented = (): readonly SplitPlan[] =>
+    const consentedPlans = (): readonly SplitPlan[] =>
       writer.plans.filter(({ joining }) => joining.includes(self)).map((view) => view.plan);
     const { id, wire } = plan;
-    // Stored first: once a peer has heard the consent, it may sign, and then waits for this host.
-    await saveConsents(this.#parts, [...consented().filter((other) => other.id !== id), plan]);
+    // Stored first: once a peer has received the consent, it may sign, and then waits for this host.
+    await saveConsents(this.#deps, [...consentedPlans().filter((other) => other.id !== id), plan]);
     writer.push({ type: "split-plan", wire });
-    const taken = await writer.pushDurably({ type: "split-join", plan: id });
-    if (consented().some((other) => other.id === id)) return taken.ok ? ok({ id }) : taken;
-    // The writer has not taken the consent, so a restart must not give it either.
-    await saveConsents(this.#parts, consented());
-    if (!taken.ok) return taken;
+    const result = await writer.pushDurably({ type: "split-join", plan: id });
+    if (consentedPlans().some((other) => other.id === id)) return result.ok ? ok({ id }) : result;
+    // The writer has not accepted the consent, so a restart must not restore it either.
+    await saveConsents(this.#deps, consentedPlans());
+    if (!result.ok) return result;
     return writer.plans.some((view) => view.plan.id === id)
       ? fail("OUTDATED_PLAN", outdatedPlan)
       : fail(
@@ -188,7 +189,7 @@ export class SplitDesk {
 
   /** Submits the admission of the other group: records of its publishers then count in this order too. */
   admit(wire: Uint8Array): Result<{ readonly group: Digest }> {
-    const { network, verifier, role } = this.#parts;
+    const { network, verifier, role } = this.#deps;
     const { parent } = firstEpochOf(network);
     if (parent === undefined)
       return fail("NO_SIBLING", "this network came from no split: there is no other group");
@@ -204,6 +205,6 @@ export class SplitDesk {
   }
 
   isAdmitted(group: Digest): boolean {
-    return this.#parts.role.state.origins.has(group);
+    return this.#deps.role.state.origins.has(group);
   }
 }

@@ -6,51 +6,53 @@ import type { Log, Metrics } from "../../telemetry/index.ts";
 
 /** Interval at which a writer compares the clocks, milliseconds. */
 const compareEveryMs = 600_000;
-/** The first time, all writers may be starting. */
+/** Delay before the first comparison, since all writers may be starting; milliseconds. */
 const firstMs = 15_000;
-/** A clock that is this far from the others is named, milliseconds. */
-const namedMs = 1000;
+/** A clock that is this far from the others is reported, milliseconds. */
+const toleranceMs = 1000;
 
-/** A writer's clock, and how far it is ahead of most others. */
+/** A writer's clock, and how far it is ahead of the median. */
 interface Deviation {
   readonly name: string;
   readonly aheadMs: number;
 }
 
-/** Returns how far each clock is ahead of the middle one. */
+/** Returns how far each clock is ahead of the median. */
 export function deviationsOf(clocks: readonly HostClock[]): readonly Deviation[] {
-  const read = clocks.flatMap(({ name, offset }) =>
+  const offsets = clocks.flatMap(({ name, offset }) =>
     offset === undefined ? [] : [{ name, atMs: (offset.fromMs + offset.toMs) / 2 }],
   );
-  const sorted = read.map(({ atMs }) => atMs).sort((a, b) => a - b);
-  const middle = sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
-  return read.map(({ name, atMs }) => ({ name, aheadMs: atMs - middle }));
+  const sorted = offsets.map(({ atMs }) => atMs).sort((a, b) => a - b);
+  const median = sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
+  return offsets.map(({ name, atMs }) => ({ name, aheadMs: atMs - median }));
 }
 
-interface WatchParts {
+interface ClockWatchDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly log: Log;
   readonly metrics: Metrics;
 }
 
-/** Compares the clocks of the writers, because the order's time follows them. It names a wrong clock, and sets none. */
+/**
+ * Compares the clocks of the writers, because order time follows them. It reports a wrong clock, and never sets one.
+ */
 export class ClockWatch implements Service {
-  readonly #of: WatchParts;
+  readonly #deps: ClockWatchDeps;
   /** The clocks that are wrong, as of the last comparison. Bound: one per writer. */
   #wrong: readonly Deviation[] = [];
 
-  constructor(of: WatchParts) {
-    this.#of = of;
+  constructor(deps: ClockWatchDeps) {
+    this.#deps = deps;
   }
 
-  /** Names the wrong clocks; `undefined` if there is none. */
+  /** Describes the wrong clocks; `undefined` if there is none. */
   get note(): string | undefined {
-    const told = this.#wrong.map(
+    const descriptions = this.#wrong.map(
       ({ name, aheadMs }) =>
         `the clock of ${name} is ${(Math.abs(aheadMs) / 1000).toFixed(1)} s ${aheadMs > 0 ? "ahead of" : "behind"} the others`,
     );
-    return told.length === 0 ? undefined : told.join("; ");
+    return descriptions.length === 0 ? undefined : descriptions.join("; ");
   }
 
   start(signal: AbortSignal): void {
@@ -60,12 +62,13 @@ export class ClockWatch implements Service {
   }
 
   async compare(): Promise<void> {
-    const { network, verifier, log, metrics } = this.#of;
+    const { network, verifier, log, metrics } = this.#deps;
     const { clocks } = await readClocks({ network, verifier });
-    const all = deviationsOf(clocks);
-    for (const { name, aheadMs } of all) metrics.clockAhead.set({ writer: name }, aheadMs / 1000);
-    const before = this.note;
-    this.#wrong = all.filter(({ aheadMs }) => Math.abs(aheadMs) > namedMs);
-    if (this.note !== undefined && this.note !== before) log.warn({}, this.note);
+    const deviations = deviationsOf(clocks);
+    for (const { name, aheadMs } of deviations)
+      metrics.clockAhead.set({ writer: name }, aheadMs / 1000);
+    const previousNote = this.note;
+    this.#wrong = deviations.filter(({ aheadMs }) => Math.abs(aheadMs) > toleranceMs);
+    if (this.note !== undefined && this.note !== previousNote) log.warn({}, this.note);
   }
 }

@@ -1,22 +1,23 @@
 /**
- * Estimates the present time of the order, which stands still while nothing is ordered. It follows the clocks of a quorum
- * and this host's monotonic one. The host's own date may be wrong, so it counts only until something was ordered.
+ * Estimates the current order time (the timestamp of commits), which stands still while nothing is ordered. It adds
+ * this host's monotonic clock to the last timestamp, which follows the clocks of a quorum. The host's wall clock may be
+ * wrong, so it is used only until the first commit.
  */
 export class OrderClock {
-  #seen: { readonly tsMs: number; readonly atMs: number };
-  #isLive = false;
+  #lastCommit: { readonly tsMs: number; readonly atMs: number };
+  #hasSeenCommit = false;
 
   /** `tsMs`: time of the last commit, as the host starts. */
   constructor(tsMs: number) {
-    this.#seen = { tsMs, atMs: performance.now() };
+    this.#lastCommit = { tsMs, atMs: performance.now() };
   }
 
   /** POSIX milliseconds. `tsMs`: time of the last commit. */
   read(tsMs: number): number {
-    if (tsMs !== this.#seen.tsMs) {
-      this.#seen = { tsMs, atMs: performance.now() };
-      this.#isLive = true;
+    if (tsMs !== this.#lastCommit.tsMs) {
+      this.#lastCommit = { tsMs, atMs: performance.now() };
+      this.#hasSeenCommit = true;
     }
-    return this.#isLive ? tsMs + performance.now() - this.#seen.atMs : Date.now();
+    return this.#hasSeenCommit ? tsMs + performance.now() - this.#lastCommit.atMs : Date.now();
   }
 }

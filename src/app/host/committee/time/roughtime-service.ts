@@ -4,10 +4,12 @@ import { answerTime, type Delegation, delegate } from "../../../../core/time/ind
 import { type LoadedKey, newKey } from "../../../../io/files/index.ts";
 import { answer, bodyOf } from "../../gateway/index.ts";
 
-/** How long one key signs the time, seconds, and how far the clock may be set back meanwhile. */
-const [delegatedS, backS] = [86_400, 3600];
+/** Validity of one delegated key, and how far the clock may be set back meanwhile; seconds. */
+const [delegationS, setBackS] = [86_400, 3600];
 
-/** Answers the question what time it is (Roughtime, RFC 10049), with a signature that clients and others can verify. */
+/**
+ * A Roughtime server (RFC 10049): responds with the time, and a signature that clients and third parties can verify.
+ */
 export class TimeDesk {
   readonly #nodeKey: LoadedKey;
   #delegation: Delegation | undefined;
@@ -16,22 +18,22 @@ export class TimeDesk {
     this.#nodeKey = nodeKey;
   }
 
-  /** Answers a request. Fault: MALFORMED. */
+  /** Returns the response to a request. Fault: MALFORMED. */
   answer(request: Uint8Array, nowMs = Date.now()): Result<Uint8Array> {
     const nowS = Math.floor(nowMs / 1000);
     const { endS = 0 } = this.#delegation ?? {};
-    const isValid = nowS <= endS && nowS >= endS - delegatedS - backS;
+    const isValid = nowS <= endS && nowS >= endS - delegationS - setBackS;
     if (this.#delegation === undefined || !isValid) {
-      const period = { sinceS: nowS - backS, endS: nowS + delegatedS };
+      const period = { sinceS: nowS - setBackS, endS: nowS + delegationS };
       this.#delegation = delegate(this.#nodeKey.signer, newKey().signer, period);
     }
     return answerTime(request, this.#delegation, nowMs);
   }
 }
 
-/** Serves signed answers to the question what time it is. */
-export function timeRoute(server: FastifyInstance, now: () => TimeDesk): void {
+/** Serves Roughtime over HTTP. */
+export function timeRoute(server: FastifyInstance, current: () => TimeDesk): void {
   server.post("/.smalti/v1/time", (request, reply) =>
-    answer(reply.header("cache-control", "no-store"), now().answer(bodyOf(request))),
+    answer(reply.header("cache-control", "no-store"), current().answer(bodyOf(request))),
   );
 }

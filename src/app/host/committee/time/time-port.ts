@@ -4,23 +4,23 @@ import type { LoadedKey } from "../../../../io/files/index.ts";
 import type { Service } from "../../../shared/async/index.ts";
 import { TimeDesk } from "./roughtime-service.ts";
 
-/** Answers in one second. Each costs two signatures at most, and forged requests are free. */
-const answersMax = 1000;
+/** Responses per second. Each costs at most two signatures, and forged requests cost their sender nothing. */
+const responsesPerSecondMax = 1000;
 
-/** Answers Roughtime requests over UDP, for clients that know nothing of this product. */
+/** Serves Roughtime over UDP, for standard Roughtime clients. */
 export class TimePort implements Service {
-  readonly #at: { readonly host: string; readonly port: number };
-  readonly #desk: TimeDesk;
+  readonly #listen: { readonly host: string; readonly port: number };
+  readonly #service: TimeDesk;
   #socket: Socket | undefined;
   #second = 0;
-  #answered = 0;
+  #responses = 0;
 
-  constructor(of: {
+  constructor(options: {
     readonly nodeKey: LoadedKey;
     readonly at: { readonly host: string; readonly port: number };
   }) {
-    this.#at = of.at;
-    this.#desk = new TimeDesk(of);
+    this.#listen = options.at;
+    this.#service = new TimeDesk(options);
   }
 
   get port(): number {
@@ -28,25 +28,26 @@ export class TimePort implements Service {
   }
 
   async start(): Promise<void> {
-    const socket = createSocket(this.#at.host.includes(":") ? "udp6" : "udp4");
+    const socket = createSocket(this.#listen.host.includes(":") ? "udp6" : "udp4");
     this.#socket = socket;
     socket.on("message", (request, { address, port }) => {
-      // Nobody can be answered at port 0, which a forged packet may name.
-      if (port === 0 || !this.#mayAnswer()) return;
-      const said = this.#desk.answer(request);
-      // An answer must not be longer than its request, whose sender may be forged.
-      if (said.ok && said.value.length <= request.length) socket.send(said.value, port, address);
+      // A forged packet may name port 0, to which nothing can be sent.
+      if (port === 0 || !this.#mayRespond()) return;
+      const response = this.#service.answer(request);
+      // No amplification: a response must not be longer than its request, whose sender may be forged.
+      if (response.ok && response.value.length <= request.length)
+        socket.send(response.value, port, address);
     });
-    socket.bind(this.#at.port, this.#at.host);
+    socket.bind(this.#listen.port, this.#listen.host);
     await once(socket, "listening");
-    // A socket that fails later answers no more, and disturbs nothing else.
+    // A socket that fails later stops responding, and affects nothing else.
     socket.on("error", () => undefined);
   }
 
-  #mayAnswer(): boolean {
+  #mayRespond(): boolean {
     const second = Math.floor(performance.now() / 1000);
-    if (second !== this.#second) [this.#second, this.#answered] = [second, 0];
-    return ++this.#answered <= answersMax;
+    if (second !== this.#second) [this.#second, this.#responses] = [second, 0];
+    return ++this.#responses <= responsesPerSecondMax;
   }
 
   async stop(): Promise<void> {
