@@ -1,6 +1,7 @@
 import { judge, kindName, type Verdict } from "../../../core/accountability/index.ts";
 import {
   type Author,
+  BoundedMap,
   type Digest,
   fail,
   limits,
@@ -174,8 +175,8 @@ export class EvidenceDesk {
     return rows;
   }
 
-  /** Ordered proof → its row. Bound: `rowsKept` (4096) proofs; cleared when full. */
-  readonly #rows = new Map<Digest, EvidenceRow>();
+  /** Ordered proof → its row. */
+  readonly #rows = new BoundedMap<Digest, EvidenceRow>(cachedRowsMax, "all");
 
   #verificationContext(): Parameters<typeof judge>[1] {
     return { network: this.#deps.network, verifier: this.#deps.verifier };
@@ -206,7 +207,6 @@ export class EvidenceDesk {
     const verdict = judge(wire, this.#verificationContext());
     if (!verdict.ok) return undefined;
     const row = this.#evidenceRow(verdict.value, "ordered");
-    if (this.#rows.size >= cachedRowsMax) this.#rows.clear();
     this.#rows.set(id, row);
     return row;
   }

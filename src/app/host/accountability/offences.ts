@@ -1,5 +1,5 @@
 import { kindName, type Verdict } from "../../../core/accountability/index.ts";
-import type { PublicKey } from "../../../core/base/index.ts";
+import { BoundedSet, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { ConvictionRecord } from "../../../core/mirror/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
@@ -9,8 +9,7 @@ const offencesMax = 10_000;
 
 /** Counts each proven misbehaviour once, and logs it for the operator. */
 export class Offences {
-  /** Bound: `offencesMax` (10 000); the oldest is dropped. */
-  readonly #counted = new Set<string>();
+  readonly #counted = new BoundedSet<string>(offencesMax, "oldest");
   readonly #deps: { readonly network: Network; readonly log: Log; readonly metrics: Metrics };
 
   constructor(deps: { readonly network: Network; readonly log: Log; readonly metrics: Metrics }) {
@@ -19,7 +18,8 @@ export class Offences {
 
   /** Records a proven misbehaviour, whether this host detected it, received the proof, or saw it ordered. */
   tell(proof: Pick<Verdict, "offence" | "culprit" | "detail"> & { readonly kind: string }): void {
-    if (!this.#isNew(proof.offence)) return;
+    if (this.#counted.has(proof.offence)) return;
+    this.#counted.add(proof.offence);
     const { network, log, metrics } = this.#deps;
     const writer = network.writers.find(({ nodeKey }) => nodeKey === proof.culprit);
     const offender = writer?.name ?? proof.culprit.slice(0, 16);
@@ -29,16 +29,6 @@ export class Offences {
       { offender, kind: proof.kind, detail: proof.detail },
       "misbehaviour is proven; see: smalti evidence ls",
     );
-  }
-
-  #isNew(offence: string): boolean {
-    if (this.#counted.has(offence)) return false;
-    this.#counted.add(offence);
-    for (const oldest of this.#counted) {
-      if (this.#counted.size <= offencesMax) break;
-      this.#counted.delete(oldest);
-    }
-    return true;
   }
 }
 

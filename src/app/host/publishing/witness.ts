@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { BoundedMap, CodedError, type Digest } from "../../../core/base/index.ts";
 import type { ChangeList, EncodedChanges, SignedUpdate } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
@@ -34,8 +34,7 @@ export class Witness {
    * are fetched at once; removed when the update finishes.
    */
   readonly #running = new Map<Digest, Promise<boolean>>();
-  /** Bound: `reportsMax` (1024) updates; the oldest is dropped. */
-  readonly #reports = new Map<Digest, WitnessReport>();
+  readonly #reports = new BoundedMap<Digest, WitnessReport>(reportsMax, "oldest");
   readonly #stop = new AbortController();
   /** Bound: one per check in `#running` beyond `checksAtOnce` (4). */
   readonly #waiting: (() => void)[] = [];
@@ -194,11 +193,6 @@ export class Witness {
   #report(id: Digest, state: WitnessReport["state"], detail: string): void {
     this.#reports.delete(id);
     this.#reports.set(id, { state, detail });
-    if (this.#reports.size > reportsMax)
-      for (const oldest of this.#reports.keys()) {
-        this.#reports.delete(oldest);
-        break;
-      }
     if (state !== "looking") this.#log.info({ update: id, state, detail }, "checked a source");
   }
 }

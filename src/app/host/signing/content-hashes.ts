@@ -1,5 +1,5 @@
 import { createHash, type Hash } from "node:crypto";
-import type { Digest } from "../../../core/base/index.ts";
+import { BoundedMap, type Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { GoneError } from "./signing.ts";
 
@@ -8,8 +8,7 @@ const cachedMax = 256;
 /** Hashes each blob once, however many paths, signature formats and attempts need the hash. */
 export class ContentHashes {
   readonly #blobs: Pick<BlobStore, "lend">;
-  /** Bound: `keptMax` (256). */
-  readonly #states = new Map<string, Promise<Hash>>();
+  readonly #states = new BoundedMap<string, Promise<Hash>>(cachedMax, "oldest");
 
   constructor(blobs: Pick<BlobStore, "lend">) {
     this.#blobs = blobs;
@@ -30,8 +29,6 @@ export class ContentHashes {
     const state = this.#states.get(cacheKey) ?? this.#read(content, options);
     this.#states.delete(cacheKey);
     this.#states.set(cacheKey, state);
-    for (const oldest of this.#states.keys())
-      if (this.#states.size > cachedMax) this.#states.delete(oldest);
     try {
       return (await state).copy().update(options.after).digest();
     } catch (error) {
