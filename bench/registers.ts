@@ -26,7 +26,7 @@ import { type Publisher, publisherOf } from "../test/support/mirror/publisher.ts
 import { RegisterLoad } from "../test/support/registers/register-load.ts";
 import { hasEtcd, startEtcd } from "./etcd.ts";
 
-/** Result of one task. `expectedMs` is what the model of `docs/protocol/registers.md` predicts. */
+/** Result of one task. `expectedMs` is what the model of `docs/spec/registers.md` predicts. */
 export interface RegisterRow {
   readonly task: string;
   readonly writers: number;

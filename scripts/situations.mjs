@@ -1,4 +1,4 @@
-// Draws the pictures of docs/concepts from the simulated world: six situations, an epoch that follows another, designs
+// Draws the pictures of docs/background and docs/concepts from the simulated world: six situations, an epoch that follows another, designs
 // that fail, the spread of an update, and a network that is kept from deciding.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,14 +13,15 @@ import {
   situations,
 } from "../dist/sim/index.js";
 
-const directory = fileURLToPath(new URL("../docs/concepts", import.meta.url));
+const directory = fileURLToPath(new URL("../docs/background", import.meta.url));
+const concepts = join(directory, "..", "concepts");
 for (const situation of situations) {
   const { svg } = await play(situation);
   const file = join(directory, `situation-${situation.number}.svg`);
   writeFileSync(file, svg);
   console.log(`${file}: ${situation.title}`);
 }
-const epoch = join(directory, "epoch.svg");
+const epoch = join(concepts, "epoch.svg");
 writeFileSync(epoch, await drawEpoch());
 console.log(`${epoch}: one epoch follows another`);
 for (const attempt of attempts) {
@@ -28,7 +29,7 @@ for (const attempt of attempts) {
   writeFileSync(file, drawAttempt(attempt));
   console.log(`${file}: ${attempt.design}`);
 }
-const spread = join(directory, "spread.svg");
+const spread = join(concepts, "spread.svg");
 writeFileSync(spread, await drawSpread());
 console.log(`${spread}: one update comes to 64 readers`);
 const flp = join(directory, "flp.svg");

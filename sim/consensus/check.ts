@@ -54,7 +54,7 @@ export const worstClock = { skewMs: 60_000, drift: 0.1 };
 /** After one host found a proof, all hosts must have convicted the culprit within this time, milliseconds. */
 const provenWithinMs = 10_000;
 
-/** Compares everything that honest hosts do with one canonical history (`docs/protocol/invariants.md`). */
+/** Compares everything that honest hosts do with one canonical history (`docs/internals/invariants.md`). */
 export class Check implements Checks {
   readonly #world: Realm;
   readonly #commits: Digest[] = [];

@@ -62,8 +62,8 @@ function newcomer(): void {
     page.assertDone();
   });
 
-  test("docs/guides/one-key.md", async () => {
-    const page = new Page("docs/guides/one-key.md");
+  test("docs/guides/threshold-signing.md", async () => {
+    const page = new Page("docs/guides/threshold-signing.md");
     const terminal = machines.terminal("one-key", "newcomer");
     const { directory } = terminal;
     await ecosystems.get("apt")?.make(join(directory, "debian"), 1);
@@ -207,8 +207,8 @@ function operators(): void {
     await remedy("b", "data/log/00000000.log", "STORAGE_LOG_CORRUPT");
   });
 
-  test("docs/guides/replace-a-host.md", async () => {
-    const page = new Page("docs/guides/replace-a-host.md");
+  test("docs/operating/replace-a-host.md", async () => {
+    const page = new Page("docs/operating/replace-a-host.md");
     await follow(on("new"), page.next("new"));
     send("new.join", on("new"), administrator);
     const said = await follow(administrator, page.next("administrator"));
@@ -221,8 +221,8 @@ function operators(): void {
     await machines.turnOff("d.example");
   });
 
-  test("docs/guides/leaked-key.md", async () => {
-    const page = new Page("docs/guides/leaked-key.md");
+  test("docs/operating/leaked-key.md", async () => {
+    const page = new Page("docs/operating/leaked-key.md");
     await put(join(publisher.directory, "bad/virus"), "by the thief");
     await follow(publisher, ["smalti publish bad debian --key publisher.json"]);
     const stolen = await keyOf(publisher, ["cat publisher.json"]);
@@ -241,8 +241,8 @@ function operators(): void {
     page.assertDone();
   });
 
-  test("docs/guides/lost.md", async () => {
-    const page = new Page("docs/guides/lost.md");
+  test("docs/operating/disaster-recovery.md", async () => {
+    const page = new Page("docs/operating/disaster-recovery.md");
     for (const name of ["c", "new"]) await machines.turnOff(`${name}.example`);
     await each(["e", "f"], page.next("new"));
     for (const name of ["e", "f"]) send(`${name}.join`, on(name), administrator);

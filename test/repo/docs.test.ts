@@ -104,8 +104,8 @@ test("docs/reference/limits.md matches the limits in the sources", () => {
   assert.equal(readFileSync(path, "utf8"), page);
 });
 
-test("docs/reference/wire.md describes every message", () => {
-  const page = readFileSync(join(root, "docs/reference/wire.md"), "utf8");
+test("docs/spec/wire.md describes every message", () => {
+  const page = readFileSync(join(root, "docs/spec/wire.md"), "utf8");
   const numbers = [
     ...["src/core/dag/messages.ts", "src/core/replica/messages.ts"],
     "src/core/broadcast/relay-messages.ts",
@@ -140,8 +140,8 @@ test("links between documents point to existing files", () => {
   }
 });
 
-test("every test that docs/protocol/liveness.md cites exists", () => {
-  const page = readFileSync(join(root, "docs/protocol/liveness.md"), "utf8");
+test("every test that docs/internals/liveness.md cites exists", () => {
+  const page = readFileSync(join(root, "docs/internals/liveness.md"), "utf8");
   const cited = [...page.matchAll(/`(test\/[\w/-]+\.test\.ts)`(?:, "([^"]+)")?/g)];
   assert.ok(cited.length >= 15, "the page cites tests");
   for (const [, file = "", name] of cited) {

@@ -38,9 +38,13 @@ test("each step of an update in ARCHITECTURE.md names an existing file and funct
   }
 });
 
-test("every section, pitfall and invariant that the code cites exists in docs/protocol", () => {
-  const page = (name: string): string => readFileSync(join(root, "docs/protocol", name), "utf8");
-  const [dag, pitfalls, invariants] = ["dag.md", "pitfalls.md", "invariants.md"].map(page);
+test("every section, pitfall and invariant that the code cites exists in the documents", () => {
+  const page = (name: string): string => readFileSync(join(root, "docs", name), "utf8");
+  const [dag, pitfalls, invariants] = [
+    "spec/dag.md",
+    "internals/pitfalls.md",
+    "internals/invariants.md",
+  ].map(page);
   const cited = { sections: 0, pitfalls: 0, invariants: 0 };
   for (const [path, text] of sources("src", "sim")) {
     for (const [, from, to] of text.matchAll(/(?:dag\.md`?|\() ?§§?(\d+)(?:–(\d+))?/g)) {
@@ -68,8 +72,8 @@ test("every section, pitfall and invariant that the code cites exists in docs/pr
   );
 });
 
-test("files that docs/protocol and CONTRIBUTING.md name exist", () => {
-  for (const page of ["CONTRIBUTING.md", "docs/protocol/dag.md", "docs/protocol/pitfalls.md"]) {
+test("files that the documents name exist", () => {
+  for (const page of ["CONTRIBUTING.md", "docs/spec/dag.md", "docs/internals/pitfalls.md"]) {
     const text = readFileSync(join(root, page), "utf8");
     for (const [, path = ""] of text.matchAll(
       /`((?:core|io|app|sim|test|docs|src)\/[\w./-]+\.(?:ts|md))`/g,
@@ -158,7 +162,7 @@ test("every export of a room's index.ts has a doc comment", () => {
 });
 
 test("every pitfall names a test that exists", () => {
-  const pitfalls = readFileSync(join(root, "docs/protocol/pitfalls.md"), "utf8");
+  const pitfalls = readFileSync(join(root, "docs/internals/pitfalls.md"), "utf8");
   const rows = [...pitfalls.matchAll(/^\| (\d+[a-z]?) \|.*\| `(test\/[^`]+)`, "([^"]+)" \|$/gm)];
   assert.equal(rows.length, [...pitfalls.matchAll(/^\| \d/gm)].length, "each row names its test");
   for (const [, n, file = "", name = ""] of rows) {

@@ -9,11 +9,11 @@ import { promisify } from "node:util";
 import { whenAll } from "../support/scope.ts";
 
 /**
- * Coverage marks: a comment `pitfall N` marks the code that avoids a pitfall. The test that `docs/protocol/pitfalls.md`
+ * Coverage marks: a comment `pitfall N` marks the code that avoids a pitfall. The test that `docs/internals/pitfalls.md`
  * names for it must run that code.
  */
 const root = fileURLToPath(new URL("../../..", import.meta.url));
-const page = readFileSync(join(root, "docs/protocol/pitfalls.md"), "utf8");
+const page = readFileSync(join(root, "docs/internals/pitfalls.md"), "utf8");
 const rows = [
   ...page.matchAll(/^\| (\d+[a-z]?) \|.*\| `([^`]+)` \| `test\/([^`]+)\.ts`, "([^"]+)" \|$/gm),
 ].map(([, n = "", file = "", testFile = "", name = ""]) => ({ n, file, testFile, name }));

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { attempts, drawAttempt, playFlp, Servers } from "../../sim/index.ts";
 
 const page = (name: string): string =>
-  readFileSync(new URL(`../../../docs/concepts/${name}`, import.meta.url), "utf8");
+  readFileSync(new URL(`../../../docs/background/${name}`, import.meta.url), "utf8");
 
 /** What must not happen, and happens in the run. */
 const seen: Readonly<Record<number, (stage: Servers) => void>> = {

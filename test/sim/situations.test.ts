@@ -6,7 +6,7 @@ import { type Played, play, type Situation, situations } from "../../sim/index.t
 
 const picture = (number: number): string =>
   readFileSync(
-    fileURLToPath(new URL(`../../../docs/concepts/situation-${number}.svg`, import.meta.url)),
+    fileURLToPath(new URL(`../../../docs/background/situation-${number}.svg`, import.meta.url)),
     "utf8",
   );
 

@@ -27,7 +27,7 @@ export interface NamedConsensus {
   readonly parameters: unknown;
 }
 
-/** What defines an epoch: a committee with its keys, fault budget and administrators (`docs/protocol/epochs.md`). */
+/** What defines an epoch: a committee with its keys, fault budget and administrators (`docs/spec/epochs.md`). */
 export interface EpochConfiguration {
   /** 0 for the epoch of the genesis. */
   readonly epoch: number;

@@ -18,7 +18,7 @@ const labelDescriptions: Readonly<Record<LabelName, string>> = {
 
 /**
  * Lists why the committee's hosts may fail together, one sentence each. A fail-prone set of more than f writers breaks
- * the quorum system (`docs/protocol/epochs.md`). Members without any label are named too, unless no member has one.
+ * the quorum system (`docs/spec/epochs.md`). Members without any label are named too, unless no member has one.
  */
 export function independenceFaults({
   members,

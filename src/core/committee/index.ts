@@ -1,5 +1,5 @@
 /**
- * Committees and their reconfiguration (`docs/protocol/epochs.md`).
+ * Committees and their reconfiguration (`docs/spec/epochs.md`).
  *
  * Start with `genesis.ts`: `Network` is a validated network in one epoch, built from a `Genesis` and an
  * `EpochConfiguration` of `Member`s. Administrators sign a `CommitteeChange` (`changes.ts`), `approve.ts` counts their

@@ -1,5 +1,5 @@
 /**
- * The register protocol: linearizable named values on Byzantine quorums, without consensus (`docs/protocol/registers.md`).
+ * The register protocol: linearizable named values on Byzantine quorums, without consensus (`docs/spec/registers.md`).
  *
  * A client signs a `Proposal`. With a `Certificate` of a quorum's consent, it becomes a self-verifying `RegisterRecord`.
  * Start with `RegisterServer` in `server.ts`, which handles requests over a `RegisterStore`. `reading.ts` combines a

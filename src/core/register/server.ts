@@ -49,7 +49,7 @@ const skippedMax = 8;
 type RequestOfKind<K extends RegisterRequest["kind"]> = Extract<RegisterRequest, { kind: K }>;
 
 /**
- * Serves registers in one epoch (`docs/protocol/registers.md`). It runs no consensus, and responds to every request
+ * Serves registers in one epoch (`docs/spec/registers.md`). It runs no consensus, and responds to every request
  * from its own store. It keeps one open proposal per client and name, and never consents to two values for one
  * timestamp.
  */

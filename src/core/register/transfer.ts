@@ -31,7 +31,7 @@ import {
 /**
  * State transfer of registers to the next committee. A new writer fetches from a quorum of the old committee, once
  * these members acknowledge nothing more in their epoch. Every acknowledged write is known to an honest one among them
- * (`docs/protocol/registers.md`).
+ * (`docs/spec/registers.md`).
  */
 
 /**

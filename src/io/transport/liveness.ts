@@ -57,7 +57,7 @@ export class Heartbeats implements Liveness {
   }
 }
 
-/** The messages `probe` and `probed` (`docs/reference/wire.md`). */
+/** The messages `probe` and `probed` (`docs/spec/wire.md`). */
 const probe = Uint8Array.of(0x81, 8);
 const probed = Uint8Array.of(0x81, 9);
 

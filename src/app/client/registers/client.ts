@@ -74,7 +74,7 @@ const attemptsMax = 32;
 /**
  * Reads and writes registers: small named values, stored by quorums of the network's writers, of which f may be
  * Byzantine. Operations are atomic (linearizable) and need no total order. A write takes two round trips. A read takes
- * one, unless a write is in progress (`docs/protocol/registers.md`).
+ * one, unless a write is in progress (`docs/spec/registers.md`).
  */
 export class RegisterClient {
   readonly #committee: Asker;
