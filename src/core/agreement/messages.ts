@@ -23,21 +23,21 @@ import { type Signer, sha256, signingBytes, taggedDigest, type Verifier } from "
 
 /** What all participants know from the beginning. */
 export interface Ceremony {
-  /** Names this ceremony. Signatures of others do not count in it. */
+  /** Identifies this ceremony. Signatures made for another ceremony are not valid in it. */
   readonly id: Digest;
-  /** The participants, whose numbers are their places here. */
+  /** The participants. A participant's number is its index in this list. */
   readonly keys: readonly PublicKey[];
-  /** So many of them may cheat; fewer than a third. */
+  /** Number of Byzantine participants that are tolerated; fewer than a third. */
   readonly faults: number;
 }
 
-/** Most bytes of a participant's value. */
+/** Maximum size of a participant's value, in bytes. */
 export const valueBytesMax = 8192;
 
-/** Most bytes of what a participant says in one round: a value with two signatures of everybody, of each. */
+/** Maximum size of one round's message, in bytes: for each sender, a value with two signatures of every participant. */
 export const bundleBytesMax = 2_097_152;
 
-/** What a participant says for itself. Two different ones convict it. */
+/** A participant's own value. Two different ones prove that it equivocated. */
 export interface SignedValue {
   readonly sender: number;
   readonly bytes: Uint8Array;
@@ -52,16 +52,16 @@ export interface Vote {
 }
 
 /** A participant's number, and its signature. */
-export type Signed = readonly [by: number, signature: Uint8Array];
+export type Signed = readonly [signer: number, signature: Uint8Array];
 
-/** A value, a quorum of votes for it, and the signatures of those who passed this on. */
+/** A value, a quorum of votes for it, and the signatures of the participants that relayed it. */
 export interface Proven {
   readonly value: SignedValue;
   readonly votes: readonly Signed[];
   readonly relays: readonly Signed[];
 }
 
-/** All that a participant says in one round. */
+/** Everything that a participant sends in one round. */
 export interface Bundle {
   readonly from: number;
   readonly round: number;
@@ -70,21 +70,29 @@ export interface Bundle {
   readonly proofs: readonly Proven[];
 }
 
-/** What a signature is about: `of` is a sender, or the round of a bundle. */
+/** What a signature covers. `subject` is a sender's number or, for a bundle, the round. */
 interface Statement {
   readonly kind: "value" | "vote" | "relay" | "bundle";
   readonly of: number;
   readonly said: Digest | null;
 }
 
-function bytesOf({ id }: Ceremony, { kind, of, said }: Statement): Uint8Array {
-  const body = encode([fromHex(id), kind, of, said === null ? null : fromHex(said)]);
+function statementBytes(
+  { id }: Ceremony,
+  { kind, of: subject, said: valueDigest }: Statement,
+): Uint8Array {
+  const body = encode([
+    fromHex(id),
+    kind,
+    subject,
+    valueDigest === null ? null : fromHex(valueDigest),
+  ]);
   return signingBytes("agreement", taggedDigest("agreement", body));
 }
 
-/** Signs for one ceremony. */
+/** Signs a statement for one ceremony. */
 export function signIn(ceremony: Ceremony, signer: Signer, statement: Statement): Uint8Array {
-  return signer.sign(bytesOf(ceremony, statement));
+  return signer.sign(statementBytes(ceremony, statement));
 }
 
 /** Checks the signatures of one ceremony. */
@@ -97,20 +105,21 @@ export class Judge {
     this.#verifier = verifier;
   }
 
-  isSigned([by, signature]: Signed, statement: Statement): boolean {
-    const key = this.#ceremony.keys[by];
+  isSigned([signer, signature]: Signed, statement: Statement): boolean {
+    const key = this.#ceremony.keys[signer];
     return (
-      key !== undefined && this.#verifier.verify(key, bytesOf(this.#ceremony, statement), signature)
+      key !== undefined &&
+      this.#verifier.verify(key, statementBytes(this.#ceremony, statement), signature)
     );
   }
 
-  isSaid({ sender: of, bytes: value, signature }: SignedValue): boolean {
-    return this.isSigned([of, signature], { kind: "value", of, said: sha256(value) });
+  isSaid({ sender: subject, bytes: value, signature }: SignedValue): boolean {
+    return this.isSigned([subject, signature], { kind: "value", of: subject, said: sha256(value) });
   }
 
-  /** Returns the valid signatures, one of each participant. */
+  /** Returns the valid signatures, at most one per participant. */
   valid(signed: readonly Signed[], statement: Statement): readonly Signed[] {
-    return [...new Map(signed)].filter((one) => this.isSigned(one, statement));
+    return [...new Map(signed)].filter((entry) => this.isSigned(entry, statement));
   }
 }
 
@@ -118,35 +127,35 @@ const participant = natural(limits.committeeWritersMax - 1);
 const signature = exactBytes(64);
 
 const valueShape: Shape<SignedValue> = (item, what) => {
-  const [sender, said, signed] = fields(3)(item, what);
+  const [sender, value, signed] = fields(3)(item, what);
   return {
     sender: participant(sender, `${what}.sender`),
-    bytes: bytes(valueBytesMax)(said, `${what}.bytes`),
+    bytes: bytes(valueBytesMax)(value, `${what}.bytes`),
     signature: signature(signed, `${what}.signature`),
   };
 };
 
 const voteShape: Shape<Vote> = (item, what) => {
-  const [sender, said, signed] = fields(3)(item, what);
+  const [sender, valueDigest, signed] = fields(3)(item, what);
   return {
     sender: participant(sender, `${what}.sender`),
-    said: optional(digest)(said, `${what}.said`),
+    said: optional(digest)(valueDigest, `${what}.valueDigest`),
     signature: signature(signed, `${what}.signature`),
   };
 };
 
 const signedShape: Shape<Signed> = (item, what) => {
-  const [by, signed] = fields(2)(item, what);
-  return [participant(by, `${what}.by`), signature(signed, `${what}.signature`)];
+  const [signer, signed] = fields(2)(item, what);
+  return [participant(signer, `${what}.signer`), signature(signed, `${what}.signature`)];
 };
 
 const provenShape: Shape<Proven> = (item, what) => {
   const [value, votes, relays] = fields(3)(item, what);
-  const several = list(signedShape, limits.committeeWritersMax);
+  const signedList = list(signedShape, limits.committeeWritersMax);
   return {
     value: valueShape(value, `${what}.value`),
-    votes: several(votes, `${what}.votes`),
-    relays: several(relays, `${what}.relays`),
+    votes: signedList(votes, `${what}.votes`),
+    relays: signedList(relays, `${what}.relays`),
   };
 };
 
@@ -157,35 +166,39 @@ const bundleShape: Shape<readonly [body: Uint8Array, signature: Uint8Array]> = (
 
 const bodyShape: Shape<Bundle> = (item, what) => {
   const [from, round, values, votes, proofs] = fields(5)(item, what);
-  const most = limits.committeeWritersMax;
+  const max = limits.committeeWritersMax;
   return {
     from: participant(from, `${what}.from`),
-    round: natural(most + 3)(round, `${what}.round`),
-    values: list(valueShape, most)(values, `${what}.values`),
-    votes: list(voteShape, most)(votes, `${what}.votes`),
-    proofs: list(provenShape, most)(proofs, `${what}.proofs`),
+    round: natural(max + 3)(round, `${what}.round`),
+    values: list(valueShape, max)(values, `${what}.values`),
+    votes: list(voteShape, max)(votes, `${what}.votes`),
+    proofs: list(provenShape, max)(proofs, `${what}.proofs`),
   };
 };
 
-const valueItem = ({ sender, bytes: said, signature: signed }: SignedValue) => [
+const valueItem = ({ sender, bytes: value, signature: signed }: SignedValue) => [
   sender,
-  said,
+  value,
   signed,
 ];
 
-/** Encodes and signs what a participant says in a round. */
+/** Encodes and signs a participant's message for one round. */
 export function sealBundle(ceremony: Ceremony, signer: Signer, bundle: Bundle): Uint8Array {
   const { from, round, values, votes, proofs } = bundle;
-  assert(ceremony.keys[from] === signer.publicKey, "everybody signs for himself");
+  assert(ceremony.keys[from] === signer.publicKey, "a participant signs only its own bundle");
   const body = encode([
-    ...[from, round, values.map(valueItem)],
-    votes.map(({ sender, said, signature: signed }) => [
-      ...[sender, said === null ? null : fromHex(said), signed],
+    from,
+    round,
+    values.map(valueItem),
+    votes.map(({ sender, said: valueDigest, signature: signed }) => [
+      sender,
+      valueDigest === null ? null : fromHex(valueDigest),
+      signed,
     ]),
-    proofs.map((one) => [
-      valueItem(one.value),
-      one.votes.map((v) => [...v]),
-      one.relays.map((v) => [...v]),
+    proofs.map((proof) => [
+      valueItem(proof.value),
+      proof.votes.map((v) => [...v]),
+      proof.relays.map((v) => [...v]),
     ]),
   ]);
   return encode([
@@ -194,7 +207,7 @@ export function sealBundle(ceremony: Ceremony, signer: Signer, bundle: Bundle): 
   ]);
 }
 
-/** Reads what a participant says in a round. Faults: MALFORMED_*, NOT_CANONICAL, BAD_SIGNATURE. */
+/** Decodes and verifies a participant's message for one round. Faults: MALFORMED_*, NOT_CANONICAL, BAD_SIGNATURE. */
 export function openBundle(wire: Uint8Array, judge: Judge): Result<Bundle> {
   const outer = read(wire, bundleShape, "bundle");
   if (!outer.ok) return outer;
@@ -204,5 +217,5 @@ export function openBundle(wire: Uint8Array, judge: Judge): Result<Bundle> {
   const { from, round } = bundle.value;
   return judge.isSigned([from, signed], { kind: "bundle", of: round, said: sha256(body) })
     ? bundle
-    : fail("BAD_SIGNATURE", "the bundle is not signed by whom it names");
+    : fail("BAD_SIGNATURE", "the message is not signed by the participant that it names");
 }

@@ -13,11 +13,11 @@ import {
   type Vote,
 } from "./messages.ts";
 
-/** What all honest participants end with about one of them. */
+/** The outcome for one sender. It is the same for all honest participants. */
 export interface Decision {
   /** Its value; `undefined` if they agree that it has none. */
   readonly value: Uint8Array | undefined;
-  /** What it signed, as far as this participant saw it. Two of them prove that it cheated. */
+  /** The values that it signed, as far as this participant saw them. Two of them prove that it equivocated. */
   readonly said: readonly SignedValue[];
 }
 
@@ -30,25 +30,25 @@ interface Instance {
 }
 
 /**
- * One participant of a ceremony in which n participants agree on the values of all of them, in rounds, while f < n/3
- * cheat (after Dolev and Strong). In round 1 everybody says its value, in round 2 everybody votes. A quorum of n − f votes
- * decides; there is never one for another value. Whoever sees it passes it on, with a signature. From round 3 on it only
- * counts with r − 2 such signatures: otherwise a cheater could hide it, and show it to one of the others in the last round,
- * f + 3.
+ * One participant of a ceremony in which n participants agree on the value of each of them, in synchronous rounds,
+ * while f < n/3 are Byzantine (after Dolev and Strong). In round 1 every participant sends its value, and in round 2
+ * every participant votes. A quorum of n − f votes decides; no other value can get a quorum. A participant that sees
+ * the quorum signs and relays it. From round 3 on it counts only with r − 2 relay signatures. Otherwise a Byzantine
+ * participant could withhold it, and reveal it to a single participant in the last round, f + 3.
  *
  * Everything that an honest participant sends in a round must arrive before the others end that round.
  */
 export class Participant {
   readonly #ceremony: Ceremony;
   readonly #signer: Signer;
-  readonly #judge: Judge;
+  readonly #verifier: Judge;
   readonly #self: number;
   readonly #instances: readonly Instance[];
-  /** What it says in the present round. */
-  #next: Pick<Bundle, "values" | "votes" | "proofs">;
+  /** What this participant sends in the current round. */
+  #outgoing: Pick<Bundle, "values" | "votes" | "proofs">;
   #round = 1;
   #isCutOff = false;
-  /** Round → participant → what it says. Bound: two rounds, with the first message of each participant. */
+  /** Round → participant → its message. Bound: two rounds, with the first message of each participant. */
   readonly #inbox = new Map<number, Map<number, Bundle>>();
 
   constructor(
@@ -56,65 +56,70 @@ export class Participant {
     { signer, verifier, value }: { signer: Signer; verifier: Verifier; value: Uint8Array },
   ) {
     const { keys, faults } = ceremony;
-    assert(keys.length > 3 * faults, "fewer than a third cheat");
+    assert(keys.length > 3 * faults, "fewer than a third are Byzantine");
     this.#self = keys.indexOf(signer.publicKey);
     assert(this.#self >= 0, "only a participant takes part");
     this.#ceremony = ceremony;
     this.#signer = signer;
-    this.#judge = new Judge(ceremony, verifier);
+    this.#verifier = new Judge(ceremony, verifier);
     this.#instances = keys.map(() => ({ values: new Map(), votes: new Map(), decided: undefined }));
     const signature = this.#sign("value", this.#self, sha256(value));
     const own = { sender: this.#self, bytes: value, signature };
-    this.#next = { values: [own], votes: [], proofs: [] };
-    this.#hear(own);
+    this.#outgoing = { values: [own], votes: [], proofs: [] };
+    this.#addValue(own);
   }
 
-  /** The present round, from 1 on. */
+  /** The current round, from 1 on. */
   get round(): number {
     return this.#round;
   }
 
   /**
-   * Whether so few others voted that messages did not arrive in time, or more than f are silent. Its decisions are then
-   * worth nothing: the others may have agreed.
+   * Whether so few others voted that either messages arrived too late or more than f participants are silent. This
+   * participant's decisions are then unreliable: the others may have agreed without it.
    */
   get isCutOff(): boolean {
     return this.#isCutOff;
   }
 
-  /** What to send to all others in the present round; `undefined` if it has nothing to say. */
+  /** The message to send to all others in the current round; `undefined` if there is nothing to send. */
   message(): Uint8Array | undefined {
-    const { values, votes, proofs } = this.#next;
+    const { values, votes, proofs } = this.#outgoing;
     if (values.length + votes.length + proofs.length === 0) return undefined;
-    const bundle = { from: this.#self, round: this.#round, ...this.#next };
+    const bundle = { from: this.#self, round: this.#round, ...this.#outgoing };
     return sealBundle(this.#ceremony, this.#signer, bundle);
   }
 
   /** One decision for each participant, once all are made. The message of the round after that must still be sent. */
   get decisions(): readonly Decision[] | undefined {
-    const all: Decision[] = [];
+    const decisions: Decision[] = [];
     for (const { decided, values } of this.#instances) {
       if (decided === undefined) return undefined;
-      all.push({ value: decided?.value.bytes, said: [...values.values()].slice(0, 2) });
+      decisions.push({ value: decided?.value.bytes, said: [...values.values()].slice(0, 2) });
     }
-    return all;
+    return decisions;
   }
 
-  /** Takes what another one says in this round or the next. Faults: LATE, and those of a forged message. */
+  /**
+   * Receives another participant's message for this round or the next. Faults: LATE, and those of {@link readBundle}.
+   */
   hear(wire: Uint8Array): Result<undefined> {
-    const opened = openBundle(wire, this.#judge);
-    if (!opened.ok) return opened;
-    const { from, round } = opened.value;
+    const bundle = openBundle(wire, this.#verifier);
+    if (!bundle.ok) return bundle;
+    const { from, round } = bundle.value;
     if (round !== this.#round && round !== this.#round + 1)
-      return fail("LATE", `round ${this.#round} has begun, and this is for round ${round}`);
+      return fail(
+        "LATE",
+        `the message is for round ${round}, but the current round is ${this.#round}`,
+      );
     const inbox = this.#inbox.get(round) ?? new Map<number, Bundle>();
-    // Only the first one counts, so nobody can fill the memory.
-    if (from !== this.#self && !inbox.has(from)) inbox.set(from, opened.value);
+    // Only the first message counts, so a sender cannot exhaust memory.
+    if (from !== this.#self && !inbox.has(from)) inbox.set(from, bundle.value);
     this.#inbox.set(round, inbox);
     return ok(undefined);
   }
 
-  /** Ends the round, with all that arrived in it. */
+  /** Ends the round, and processes all messages that arrived in it. */
   end(): void {
     const bundles = [...(this.#inbox.get(this.#round)?.values() ?? [])];
     this.#inbox.delete(this.#round);
@@ -126,102 +131,115 @@ export class Participant {
 
   #endValues(bundles: readonly Bundle[]): void {
     for (const { from, values } of bundles)
-      for (const value of values) if (value.sender === from) this.#hear(value);
+      for (const value of values) if (value.sender === from) this.#addValue(value);
     const votes = this.#instances.map(({ values }, sender): Vote => {
       const [only = null, other] = values.keys();
-      const said = other === undefined ? only : null;
-      return { sender, said, signature: this.#sign("vote", sender, said) };
+      const valueDigest = other === undefined ? only : null;
+      return { sender, said: valueDigest, signature: this.#sign("vote", sender, valueDigest) };
     });
-    for (const vote of votes) this.#count(this.#self, vote);
-    // One value of each sender is enough for the others: with their own, it may be the second.
-    const values = this.#instances.flatMap((one) => [...one.values.values()].slice(0, 1));
-    this.#next = { values, votes, proofs: [] };
+    for (const vote of votes) this.#countVote(this.#self, vote);
+    // Relaying one value per sender is enough: if a receiver has a different one, it then has both.
+    const values = this.#instances.flatMap((instance) => [...instance.values.values()].slice(0, 1));
+    this.#outgoing = { values, votes, proofs: [] };
   }
 
   #endVotes(bundles: readonly Bundle[]): void {
     for (const { from, values, votes } of bundles) {
-      for (const value of new Map(values.map((one) => [one.sender, one])).values())
-        this.#hear(value);
-      for (const vote of new Map(votes.map((one) => [one.sender, one])).values())
-        this.#count(from, vote);
+      for (const value of new Map(values.map((item) => [item.sender, item])).values())
+        this.#addValue(value);
+      for (const vote of new Map(votes.map((item) => [item.sender, item])).values())
+        this.#countVote(from, vote);
     }
     const { keys, faults } = this.#ceremony;
     this.#isCutOff = bundles.length + 1 < keys.length - faults;
-    for (const one of this.#instances) this.#decide(one);
-    this.#passOn(this.#instances);
+    for (const instance of this.#instances) this.#decide(instance);
+    this.#relay(this.#instances);
   }
 
-  #decide(one: Instance): void {
+  #decide(instance: Instance): void {
     const { keys, faults } = this.#ceremony;
     const quorum = keys.length - faults;
-    for (const value of one.values.values()) {
-      const votes = one.votes.get(sha256(value.bytes)) ?? [];
-      if (votes.length >= quorum) one.decided = { value, votes, relays: [] };
+    for (const value of instance.values.values()) {
+      const votes = instance.votes.get(sha256(value.bytes)) ?? [];
+      if (votes.length >= quorum) instance.decided = { value, votes, relays: [] };
     }
-    const counts = [...one.votes].map(([said, by]) => (said === null ? 0 : by.length));
-    // All honest votes have arrived, so nobody can have a quorum.
-    if (Math.max(0, ...counts) < quorum - faults) one.decided = null;
+    const counts = [...instance.votes].map(([valueDigest, voters]) =>
+      valueDigest === null ? 0 : voters.length,
+    );
+    // All honest votes have arrived, so no participant can have a quorum.
+    if (Math.max(0, ...counts) < quorum - faults) instance.decided = null;
   }
 
   #endProofs(bundles: readonly Bundle[]): void {
-    const news = bundles.flatMap(({ proofs }) => this.#learn(proofs));
+    const newlyDecided = bundles.flatMap(({ proofs }) => this.#acceptProofs(proofs));
     if (this.#round === this.#ceremony.faults + 3)
-      for (const one of this.#instances) one.decided ??= null;
-    this.#passOn(news);
+      for (const instance of this.#instances) instance.decided ??= null;
+    this.#relay(newlyDecided);
   }
 
-  /** Takes proofs until one is bad. Honest participants send none of those, so the rest is not worth the time. */
-  #learn(proofs: readonly Proven[]): readonly Instance[] {
-    const news: Instance[] = [];
-    for (const shown of proofs) {
-      const one = this.#instances[shown.value.sender];
-      if (one?.decided !== undefined) continue;
-      const proof = this.#proven(shown);
-      if (one === undefined || proof === undefined) break;
-      this.#hear(proof.value);
-      one.decided = proof;
-      news.push(one);
+  /** Accepts proofs up to the first invalid one. Its sender is Byzantine, so the rest is not worth verifying. */
+  #acceptProofs(proofs: readonly Proven[]): readonly Instance[] {
+    const newlyDecided: Instance[] = [];
+    for (const received of proofs) {
+      const instance = this.#instances[received.value.sender];
+      if (instance?.decided !== undefined) continue;
+      const proof = this.#verifyProof(received);
+      if (instance === undefined || proof === undefined) break;
+      this.#addValue(proof.value);
+      instance.decided = proof;
+      newlyDecided.push(instance);
     }
-    return news;
+    return newlyDecided;
   }
 
-  #passOn(news: readonly Instance[]): void {
-    const proofs = news.flatMap(({ decided }) => {
+  #relay(newlyDecided: readonly Instance[]): void {
+    const proofs = newlyDecided.flatMap(({ decided }) => {
       if (decided === null || decided === undefined) return [];
       const { value, votes, relays } = decided;
-      const own = this.#sign("relay", value.sender, sha256(value.bytes));
-      return [{ value, votes, relays: [...relays, [this.#self, own] as const] }];
+      const signature = this.#sign("relay", value.sender, sha256(value.bytes));
+      return [{ value, votes, relays: [...relays, [this.#self, signature] as const] }];
     });
     const isLast = this.#round === this.#ceremony.faults + 3;
-    this.#next = { values: [], votes: [], proofs: isLast ? [] : proofs };
+    this.#outgoing = { values: [], votes: [], proofs: isLast ? [] : proofs };
   }
 
   /**
-   * Returns what is valid of a proof, if that is enough. The rest is dropped: with as many signatures as a message may have,
-   * the others would refuse what this participant passes on.
+   * Returns the valid part of a proof, if that suffices. Invalid signatures are dropped: otherwise the proof could
+   * reach the limit on signatures, and the others would refuse it once this participant adds its own.
    */
-  #proven(shown: Proven): Proven | undefined {
+  #verifyProof(received: Proven): Proven | undefined {
     const { keys, faults } = this.#ceremony;
-    const { value } = shown;
-    const [of, said] = [value.sender, sha256(value.bytes)];
-    const relays = this.#judge.valid(shown.relays, { kind: "relay", of, said });
-    if (relays.length < this.#round - 2 || !this.#judge.isSaid(value)) return undefined;
-    const votes = this.#judge.valid(shown.votes, { kind: "vote", of, said });
+    const { value } = received;
+    const [subject, valueDigest] = [value.sender, sha256(value.bytes)];
+    const relays = this.#verifier.valid(received.relays, {
+      kind: "relay",
+      of: subject,
+      said: valueDigest,
+    });
+    if (relays.length < this.#round - 2 || !this.#verifier.isSaid(value)) return undefined;
+    const votes = this.#verifier.valid(received.votes, {
+      kind: "vote",
+      of: subject,
+      said: valueDigest,
+    });
     return votes.length < keys.length - faults ? undefined : { value, votes, relays };
   }
 
-  #hear(value: SignedValue): void {
-    if (this.#judge.isSaid(value))
+  #addValue(value: SignedValue): void {
+    if (this.#verifier.isSaid(value))
       this.#instances[value.sender]?.values.set(sha256(value.bytes), value);
   }
 
-  #count(by: number, { sender, said, signature }: Vote): void {
+  #countVote(voter: number, { sender, said: valueDigest, signature }: Vote): void {
     const votes = this.#instances[sender]?.votes;
-    if (!this.#judge.isSigned([by, signature], { kind: "vote", of: sender, said })) return;
-    votes?.set(said, [...(votes.get(said) ?? []), [by, signature]]);
+    if (
+      !this.#verifier.isSigned([voter, signature], { kind: "vote", of: sender, said: valueDigest })
+    )
+      return;
+    votes?.set(valueDigest, [...(votes.get(valueDigest) ?? []), [voter, signature]]);
   }
 
-  #sign(kind: "value" | "vote" | "relay", of: number, said: Digest | null): Uint8Array {
-    return signIn(this.#ceremony, this.#signer, { kind, of, said });
+  #sign(kind: "value" | "vote" | "relay", subject: number, valueDigest: Digest | null): Uint8Array {
+    return signIn(this.#ceremony, this.#signer, { kind, of: subject, said: valueDigest });
   }
 }

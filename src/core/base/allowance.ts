@@ -1,34 +1,34 @@
 import { assert } from "./assert.ts";
 
 /**
- * A rate limit per cause: `atOnce` in a burst, and one more every `everyMs` milliseconds. A cause that uses up its
- * share leaves those of the others untouched.
+ * A token bucket per key: `burst` tokens at once, and one more every `everyMs` milliseconds. A key that empties its
+ * bucket does not affect the others.
  */
-export class Allowance<Cause> {
+export class Allowance<Key> {
   readonly #everyMs: number;
-  readonly #atOnce: number;
-  /** Cause → when its bucket is full again, milliseconds. Bound: one time per cause: writers, or the host itself. */
-  readonly #usedMs = new Map<Cause, number>();
+  readonly #burst: number;
+  /** Key → when its bucket is full again, milliseconds. Bound: the keys, which are writers or the host itself. */
+  readonly #fullAtMs = new Map<Key, number>();
 
-  constructor(share: { readonly everyMs: number; readonly atOnce: number }) {
-    assert(share.everyMs > 0, "a share is used up after a while");
-    assert(share.atOnce >= 1, "a share has room for one");
-    this.#everyMs = share.everyMs;
-    this.#atOnce = share.atOnce;
+  constructor(rate: { readonly everyMs: number; readonly atOnce: number }) {
+    assert(rate.everyMs > 0, "the refill interval is positive");
+    assert(rate.atOnce >= 1, "a bucket holds at least one token");
+    this.#everyMs = rate.everyMs;
+    this.#burst = rate.atOnce;
   }
 
-  /** When the cause may take another one, milliseconds. */
-  readyMs(cause: Cause): number {
-    const usedMs = this.#usedMs.get(cause);
-    if (usedMs === undefined) return Number.NEGATIVE_INFINITY;
-    return usedMs - (this.#atOnce - 1) * this.#everyMs;
+  /** When the next token is available for a key, milliseconds. */
+  readyMs(key: Key): number {
+    const fullAtMs = this.#fullAtMs.get(key);
+    if (fullAtMs === undefined) return Number.NEGATIVE_INFINITY;
+    return fullAtMs - (this.#burst - 1) * this.#everyMs;
   }
 
-  /** Takes one for the cause. Returns false if its share is used up. */
-  take(cause: Cause, atMs: number): boolean {
-    if (atMs < this.readyMs(cause)) return false;
-    const usedMs = Math.max(atMs, this.#usedMs.get(cause) ?? atMs);
-    this.#usedMs.set(cause, usedMs + this.#everyMs);
+  /** Takes one token. Returns false if the key's bucket is empty. */
+  take(key: Key, atMs: number): boolean {
+    if (atMs < this.readyMs(key)) return false;
+    const fullAtMs = Math.max(atMs, this.#fullAtMs.get(key) ?? atMs);
+    this.#fullAtMs.set(key, fullAtMs + this.#everyMs);
     return true;
   }
 }

@@ -8,12 +8,12 @@ export function utf8(text: string): Uint8Array {
   return encoder.encode(text);
 }
 
-/** Whether a text takes more than `bytesMax` bytes in UTF-8. A code unit takes three at most. */
+/** Whether a text takes more than `bytesMax` bytes in UTF-8. A UTF-16 code unit takes at most three. */
 export function isLongerThan(text: string, bytesMax: number): boolean {
   return text.length > bytesMax || (3 * text.length > bytesMax && utf8(text).length > bytesMax);
 }
 
-/** Decodes strict UTF-8. Returns `undefined` if the bytes are not. */
+/** Decodes strict UTF-8. Returns `undefined` if the bytes are not valid UTF-8. */
 export function fromUtf8(bytes: Uint8Array): string | undefined {
   try {
     return decoder.decode(bytes);
@@ -28,32 +28,32 @@ const hexValues = new Int8Array(128).fill(-1);
 for (const [value, code] of hexCodes.entries()) hexValues[code] = value;
 
 /** Buffer for up to 64 bytes as hex. Decoding it yields a flat string; appending characters would yield a rope. */
-const hexRoom = new Uint8Array(128);
+const hexBuffer = new Uint8Array(128);
 
 /** Lower-case hexadecimal. */
 export function toHex(bytes: Uint8Array): string {
   const { length } = bytes;
-  const room = 2 * length <= hexRoom.length ? hexRoom : new Uint8Array(2 * length);
+  const buffer = 2 * length <= hexBuffer.length ? hexBuffer : new Uint8Array(2 * length);
   for (let i = 0; i < length; i++) {
     const byte = bytes[i] as number;
-    room[2 * i] = hexCodes[byte >> 4] as number;
-    room[2 * i + 1] = hexCodes[byte & 15] as number;
+    buffer[2 * i] = hexCodes[byte >> 4] as number;
+    buffer[2 * i + 1] = hexCodes[byte & 15] as number;
   }
-  return decoder.decode(room.subarray(0, 2 * length));
+  return decoder.decode(buffer.subarray(0, 2 * length));
 }
 
 /** Inverse of {@link toHex}. The caller has checked that the text is lower-case hex of even length. */
 export function fromHex(text: string): Uint8Array {
   assert(text.length % 2 === 0, "hex text is even");
   const bytes = new Uint8Array(text.length / 2);
-  let faults = 0;
+  let signBits = 0;
   for (let i = 0; i < bytes.length; i++) {
     const high = hexValues[text.charCodeAt(2 * i)] ?? -1;
     const low = hexValues[text.charCodeAt(2 * i + 1)] ?? -1;
-    faults |= high | low;
+    signBits |= high | low;
     bytes[i] = (high << 4) | low;
   }
-  assert(faults >= 0, "hex text is lower-case");
+  assert(signBits >= 0, "hex text is lower-case");
   return bytes;
 }
 
@@ -69,10 +69,10 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   let length = 0;
   for (const part of parts) length += part.length;
   const bytes = new Uint8Array(length);
-  let at = 0;
+  let offset = 0;
   for (const part of parts) {
-    bytes.set(part, at);
-    at += part.length;
+    bytes.set(part, offset);
+    offset += part.length;
   }
   return bytes;
 }
@@ -88,10 +88,10 @@ const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789
 export function toBase64(bytes: Uint8Array): string {
   let text = "";
   for (let i = 0; i < bytes.length; i += 3) {
-    const word = ((bytes[i] ?? 0) << 16) | ((bytes[i + 1] ?? 0) << 8) | (bytes[i + 2] ?? 0);
-    text += alphabet.charAt(word >> 18) + alphabet.charAt((word >> 12) & 63);
-    text += i + 1 < bytes.length ? alphabet.charAt((word >> 6) & 63) : "=";
-    text += i + 2 < bytes.length ? alphabet.charAt(word & 63) : "=";
+    const group = ((bytes[i] ?? 0) << 16) | ((bytes[i + 1] ?? 0) << 8) | (bytes[i + 2] ?? 0);
+    text += alphabet.charAt(group >> 18) + alphabet.charAt((group >> 12) & 63);
+    text += i + 1 < bytes.length ? alphabet.charAt((group >> 6) & 63) : "=";
+    text += i + 2 < bytes.length ? alphabet.charAt(group & 63) : "=";
   }
   return text;
 }
@@ -101,18 +101,18 @@ export function fromBase64(text: string): Uint8Array | undefined {
   if (text.length % 4 !== 0 || !/^[A-Za-z0-9+/]*={0,2}$/.test(text)) return undefined;
   const body = text.replace(/=+$/, "");
   const bytes = new Uint8Array(Math.floor((body.length * 3) / 4));
-  let word = 0;
+  let group = 0;
   let bits = 0;
-  let at = 0;
-  for (const letter of body) {
-    word = ((word << 6) | alphabet.indexOf(letter)) & 0xffffff;
+  let offset = 0;
+  for (const character of body) {
+    group = ((group << 6) | alphabet.indexOf(character)) & 0xffffff;
     bits += 6;
     if (bits >= 8) {
       bits -= 8;
-      bytes[at++] = (word >> bits) & 255;
+      bytes[offset++] = (group >> bits) & 255;
     }
   }
-  assert(at === bytes.length, "every byte is decoded");
+  assert(offset === bytes.length, "every byte is decoded");
   return toBase64(bytes) === text ? bytes : undefined;
 }
 
@@ -131,7 +131,7 @@ export function bigEndian(value: number, width: number): Uint8Array {
   return bytes;
 }
 
-/** Decodes an unsigned big-endian number. From more than six bytes the result may be no safe integer. */
+/** Decodes an unsigned big-endian number. With more than six bytes, the result may not be a safe integer. */
 export function readBigEndian(bytes: Uint8Array, start = 0, end: number = bytes.length): number {
   let value = 0;
   for (let i = start; i < Math.min(end, bytes.length); i++)
@@ -139,9 +139,9 @@ export function readBigEndian(bytes: Uint8Array, start = 0, end: number = bytes.
   return value;
 }
 
-/** The text without these letters at its end, in linear time whatever it is. */
-export function withoutEnd(text: string, letters: string): string {
+/** Removes any of `characters` from the end of a text. Unlike a regular expression, it always takes linear time. */
+export function withoutEnd(text: string, characters: string): string {
   let end = text.length;
-  while (end > 0 && letters.includes(text[end - 1] ?? "")) end--;
+  while (end > 0 && characters.includes(text[end - 1] ?? "")) end--;
   return text.slice(0, end);
 }

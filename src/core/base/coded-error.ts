@@ -1,4 +1,4 @@
-/** A failure outside of this program. `code` is stable (`docs/reference/errors.md`), `message` is for people. */
+/** A failure with an external cause. `code` is stable (`docs/reference/errors.md`); `message` is for humans. */
 export class CodedError extends Error {
   override readonly name: string = "CodedError";
   readonly code: string;

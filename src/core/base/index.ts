@@ -1,3 +1,11 @@
+/**
+ * Primitives that every module may use: assertions, branded types (`Digest`, `Round`, `Author`), `Result`, byte
+ * helpers, seeded random numbers, bounded collections, backoff and rate limits. Nothing here does I/O or reads a clock.
+ *
+ * Read `limits.ts` first: it holds every shared bound. `step.ts` is what a state machine returns for one input,
+ * `steps.ts` is long work in time slices, and `protocol-version.ts` selects the rules of execution.
+ */
+
 export { Allowance } from "./allowance.ts";
 export { assert, defined, InvariantError, unreachable } from "./assert.ts";
 export { Backoff } from "./backoff.ts";

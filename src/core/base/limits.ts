@@ -1,11 +1,11 @@
 import { assert } from "./assert.ts";
 
 /**
- * Every bound of the system, with the unit at the end of its name. Each comment says what is bounded, and what happens
- * beyond. `docs/reference/limits.md` is generated from this object.
+ * Every shared bound of the system, with the unit at the end of its name. Each comment states what is bounded, and what
+ * happens beyond the bound. `docs/reference/limits.md` is generated from this object.
  */
 export const limits = {
-  /** Items in one encoded value from outside. Decoding stops there and refuses the value. */
+  /** Items in one encoded value from an untrusted source. Decoding stops there and refuses the value. */
   decodeItemsMax: 300_000,
   /** Writers in one committee. A configuration with more is refused. */
   committeeWritersMax: 64,
@@ -15,25 +15,25 @@ export const limits = {
   noteBytesMax: 65_536,
   /** Encoded configuration of an epoch, in bytes. A longer one is refused. */
   configurationBytesMax: 131_072,
-  /** One hop (checkpoint, proof and configuration), in bytes. A longer one is refused. */
+  /** One hop (epoch-change proof: checkpoint, inclusion proof, configuration), in bytes. A longer one is refused. */
   hopBytesMax: 262_144,
-  /** Hops in one proof, or in the file where a client remembers them. A longer chain is ignored. */
+  /** Hops in one proof, or in the file where a client caches them. A longer chain is ignored. */
   hopsKept: 100_000,
-  /** Hops in one answer. The client asks again for more. */
+  /** Hops in one response. The client requests the rest. */
   hopsAtOnce: 256,
   /** Order time that an ending epoch waits for its writers' fresh keys. Then it ends without them. */
   epochEndingMs: 10_000,
   /** Shortest order time after which an epoch can be set to end by itself. A shorter one is refused. */
   epochLengthMsMin: 60_000,
-  /** Longest such time, ten years. A longer one is refused. */
+  /** Longest epoch length, ten years. A longer one is refused. */
   epochLengthMsMax: 315_360_000_000,
-  /** Bytes that complete a piece of a state snapshot. The entry that reaches them is its last one. */
+  /** Target size of a piece of a state snapshot, in bytes. The entry that reaches it ends the piece. */
   snapshotPieceBytes: 262_144,
   /** One piece with its last entry, in bytes. A longer one is refused. */
   snapshotPieceBytesMax: 1_048_576,
   /** Pieces of one snapshot. A larger state gets none, and new hosts replay the order from its beginning. */
   snapshotPiecesMax: 98_304,
-  /** Encoded list of those pieces, in bytes. A longer one is refused. */
+  /** Encoded list of a snapshot's pieces, in bytes. A longer one is refused. */
   snapshotListBytesMax: 4_194_304,
   /** Administrators that one change can appoint. A longer list is refused. */
   administratorsMax: 64,
@@ -57,7 +57,7 @@ export const limits = {
   messageBytesMax: 65_536,
   /** One message of any other kind, in bytes. A payload with a larger one is invalid. */
   protocolMessageBytesMax: 262_144,
-  /** Clients of the broadcast whose sequence numbers are remembered. The one that was served longest ago makes room. */
+  /** Clients of the broadcast whose sequence numbers are remembered. The least recently served one is evicted. */
   appendersMax: 65_536,
   /** Encoded block header, in bytes. A larger one is invalid. */
   headerBytesMax: 16_384,
@@ -79,51 +79,51 @@ export const limits = {
   gcRounds: 50,
   /** Rounds that a pushed block may be ahead of this host's round. One further ahead is dropped and counted. */
   roundsAheadMax: 500,
-  /** Blocks that wait for parents, per writer charged, plus eight rounds of all. The highest rounds are evicted. */
+  /** Suspended blocks per charged writer, plus eight rounds of the committee. The highest rounds are evicted. */
   suspendedBlocksMax: 150,
-  /** Bytes of those blocks, plus one round of full payloads. The highest rounds are evicted. */
+  /** Bytes of those suspended blocks, plus one round of full payloads. The highest rounds are evicted. */
   suspendedBytesMax: 16_777_216,
-  /** Payload that waits to be proposed, in bytes. Above it `append` and `publish` answer 503. */
+  /** Payload that waits to be proposed, in bytes. Above it `append` and `publish` return 503. */
   pendingPayloadBytesMax: 16_777_216,
   /** Blocks that one commit orders. The next commit orders the others, which have higher rounds. */
   commitBlocksMax: 4096,
-  /** Bytes of the blocks that one commit orders, so that it fits an answer. The next commit orders the others. */
+  /** Bytes of the blocks that one commit orders, so that it fits a response. The next commit orders the others. */
   commitBytesMax: 33_554_432,
   /** Commits that a host may be behind f+1 writers. Beyond that it drops blocks and catches up by state transfer. */
   commitLagMax: 200,
-  /** Commits in one answer to a writer that lags, or to a follower. A longer one is refused; hosts send up to five hundred. */
+  /** Commits in one response to a lagging writer or a follower. A longer one is refused; hosts send up to 500. */
   syncCommitsMax: 1000,
-  /** Bytes in one answer to a writer that lags, or to a follower. The first commit is always sent, however large. */
+  /** Bytes in one response to a lagging writer or a follower. The first commit is always sent, however large. */
   syncBytesMax: 8_388_608,
   /** Blocks requested in one fetch. A longer request is a fault of the peer. */
   fetchRefsMax: 64,
   /** Blocks named in one inventory, the lowest rounds first. A longer inventory is a fault of the peer. */
   inventoryRefsMax: 1024,
-  /** Bytes of blocks in one fetch answer. The others are left out, and requested again. */
+  /** Bytes of blocks in one fetch response. The others are left out, and requested again. */
   fetchBytesMax: 8_388_608,
   /** One frame between hosts, in bytes. A longer one closes the link. */
   frameBytesMax: 67_108_864,
-  /** Bytes queued towards one peer. Above it the link is dropped, and the peer catches up by sync. */
+  /** Bytes queued towards one peer. Above it the link is dropped, and the peer catches up by state transfer. */
   peerQueueBytesMax: 67_108_864,
   /** Bytes received from one peer and not processed yet. Above it the host stops reading from the peer. */
   peerInboxBytesMax: 67_108_864,
-  /** Bytes that a frame counts there in addition to its length. */
+  /** Overhead that each frame is charged in those queues, in addition to its length. */
   frameOverheadBytes: 512,
   /** Invalid messages from one peer. One more closes its link, and the peer is avoided for a while. */
   peerFaultsMax: 32,
   /** Cosignatures kept per writer for log sizes that this host has not reached. The oldest is dropped. */
   cosignaturesPendingMax: 64,
-  /** Accepted updates that are not finished. For one more, the newest of the busiest publisher is `busy`. */
+  /** Accepted, unfinished updates. To admit one more, the newest of the busiest publisher is refused as `busy`. */
   pendingUpdatesMax: 4096,
   /** Accepted updates of one publisher that are not finished. One more is refused as `busy`. */
   pendingPerPublisherMax: 256,
-  /** Updates an hour of a publisher without a quota of its own. One more is refused as `over-quota`. */
+  /** Updates per hour for a publisher without a quota of its own. One more is refused as `over-quota`. */
   updatesPerHour: 100_000,
   /** One pattern of a grant: `import:` if any, a tree's name, `*` or a path. A longer one is refused. */
   grantBytesMax: 200,
-  /** Publishers that a grant allows to publish together. A longer list is refused. */
+  /** Approvers in one multi-signature grant. A longer list is refused. */
   approversMax: 64,
-  /** Entries for all who publish together: a group of k takes k². A grant that exceeds this is refused. */
+  /** Approver entries in all multi-signature grants: a group of k takes k². A grant that exceeds this is refused. */
   approversTotalMax: 65_536,
   /** Embargoes of a network. An update that begins another one is refused as `busy`. */
   embargoesMax: 256,
@@ -131,17 +131,17 @@ export const limits = {
   embargoesPerPublisherMax: 16,
   /** Longest order time until an embargo ends. An update that names a later time is malformed. */
   embargoMs: 31_622_400_000,
-  /** Keys that the writers hold together. A change that begins another one is refused. */
+  /** Threshold keys of a network. A change that creates another one is refused. */
   jointKeysMax: 16,
-  /** Requests for signatures by joint keys that the order keeps. One more is ignored, and made again later. */
+  /** Threshold-signing requests in the replicated state. One more is ignored, and retried later. */
   signingsMax: 4096,
-  /** Unfinished ones that one writer began. One more is ignored, and made again later. */
+  /** Unfinished signing requests of one writer. One more is ignored, and retried later. */
   signingsPerWriterMax: 48,
-  /** Bytes that one such request has signed. A longer one is ignored. */
+  /** Message of one signing request, in bytes. A longer one is ignored. */
   signedBytesMax: 16_384,
   /** Name of the kind of source that an update was imported from, in bytes. A longer one is malformed. */
   sourceKindBytesMax: 16,
-  /** URL of such a source, in bytes. A longer one is malformed. */
+  /** URL of an import's source, in bytes. A longer one is malformed. */
   sourceUrlBytesMax: 2048,
   /** Order time that an update may stay incomplete. Then it is refused as `expired`. */
   pendingUpdateMs: 86_400_000,
@@ -151,7 +151,7 @@ export const limits = {
   changesMax: 1_000_000,
   /** Bytes that a change list needs for each change beyond the first 64. A denser list is refused. */
   bytesPerChangeMin: 32,
-  /** Bytes that it needs for each directory above its paths, beyond the first 256. A denser list is refused. */
+  /** Bytes that a change list needs for each parent directory beyond the first 256. A denser list is refused. */
   bytesPerDirectoryMin: 20,
   /** One component of a path, in bytes of UTF-8. A longer one is refused. */
   nameBytesMax: 255,
@@ -179,13 +179,13 @@ export const limits = {
   registerPastMax: 8,
   /** Bytes that each writer stores for one client of registers. Above it, its writes are refused as `OVER_QUOTA`. */
   registerBytesPerClientMax: 1_073_741_824,
-  /** One answer of a writer about registers, in bytes. A longer one is refused. */
+  /** One response of a writer to a register request, in bytes. A longer one is refused. */
   registerAnswerBytesMax: 4_194_304,
-  /** Bytes that complete an answer about many registers. The client requests the rest. */
+  /** Target size of a response that lists registers, in bytes. The client requests the rest. */
   registerPageBytes: 1_048_576,
-  /** Registers in one such answer. The client requests the rest. */
+  /** Registers in one such response. The client requests the rest. */
   registersListedMax: 4096,
-  /** Requests about registers that a client sends together. The others follow in the next batch. */
+  /** Register requests that a client sends in one batch. The others follow in the next batch. */
   registersAtOnce: 256,
   /** Registers that a new writer requests at once. It requests the others afterwards. */
   registersFetchedMax: 1024,
@@ -205,7 +205,7 @@ export const limits = {
   blobBytesMax: 1_099_511_627_776,
   /** Digests in one bulk request. A longer one is refused. */
   bulkDigestsMax: 4096,
-  /** Bytes in one bulk answer. The client requests the rest. */
+  /** Bytes in one bulk response. The client requests the rest. */
   bulkBytesMax: 33_554_432,
   /** Body of a JSON or record request, in bytes. A larger one is refused with 413. */
   requestBytesMax: 1_048_576,
@@ -213,15 +213,15 @@ export const limits = {
   appendBytesMax: 262_144,
   /** Open HTTP connections. The listener closes further ones. */
   httpConnectionsMax: 4096,
-  /** Waiting requests of one kind (follow, head, receipt, tail). One more ends the oldest of the busiest origin. */
+  /** Long-poll requests of one kind (follow, head, receipt, tail). One more ends the oldest of the busiest origin. */
   httpWaitersMax: 1024,
-  /** Large answers (over 128 KiB, or many small files) in progress. One more cuts a stalled one, or gets a 503. */
+  /** Large responses (over 128 KiB, or many small files) in progress. One more aborts a stalled one, or gets a 503. */
   httpFlowsMax: 1024,
   /** Requests of one connection that are processed at once. The host stops reading from it meanwhile. */
   httpPipelinedMax: 64,
-  /** Connections of one client (IPv4 address or IPv6 /64) whose request waits for its turn. One more gets a 503. */
+  /** Connections of one client (IPv4 address or IPv6 /64) whose request is queued. One more gets a 503. */
   httpQueuedPerClientMax: 2048,
-  /** Message in the error answer of another host, in bytes. The rest is cut off. */
+  /** Message in an error response from another host, in bytes. The rest is truncated. */
   errorMessageBytesMax: 1000,
   /** Headers of one HTTP request, in bytes. A request with longer ones is refused. */
   httpHeaderBytesMax: 16_384,
@@ -229,15 +229,15 @@ export const limits = {
   mirrorRecordBytesMax: 6144,
   /** Tree patterns in a mirror's settings. A configuration with more is refused. */
   mirroredTreesMax: 16,
-  /** Trees that a mirror adds by itself because too few others hold them. It adds no more. */
+  /** Under-replicated trees that a mirror adopts by itself. It adopts no more. */
   treesTakenOnMax: 16,
-  /** Mirror records in one exchange. An exchange with more is refused. */
+  /** Mirror records in one gossip exchange. An exchange with more is refused. */
   mirrorRecordsAtOnce: 8,
   /** Seconds for which a mirror record is valid. Its host signs a new one before it expires. */
   mirrorRecordS: 3600,
-  /** Mirrors that a writer audits. One more replaces a mirror that never passed, or one from the busiest place. */
+  /** Mirrors that a writer audits. One more replaces one that never passed, or one from the busiest subnet or domain. */
   auditedMirrorsMax: 512,
-  /** Bytes of a large file that one question of an audit covers. A longer question is refused. */
+  /** Bytes of a large file that one audit challenge covers. A longer challenge is refused. */
   possessionBytesMax: 65_536,
   /** Audit report of a writer, in bytes. A longer one is refused; mirrors that hold something come first in it. */
   auditReportBytesMax: 262_144,
@@ -247,29 +247,29 @@ export const limits = {
 
 assert(
   limits.payloadBytesMax + limits.headerBytesMax < limits.fetchBytesMax,
-  "one block fits a fetch answer",
+  "one block fits a fetch response",
 );
 assert(
   limits.fetchBytesMax + limits.payloadBytesMax < limits.frameBytesMax,
-  "an answer fits a frame",
+  "a response fits a frame",
 );
 const votesBytesMax = limits.committeeWritersMax * limits.headerBytesMax;
 assert(
   limits.syncBytesMax + limits.commitBytesMax + votesBytesMax < 0.75 * limits.frameBytesMax,
-  "an answer with the largest commit fits a frame, with room for the chain to its votes",
+  "a response with the largest commit fits a frame, together with the chain to its votes",
 );
 assert(
   limits.syncBytesMax + limits.payloadBytesMax < limits.frameBytesMax,
-  "a sync answer fits a frame",
+  "a state-transfer response fits a frame",
 );
 assert(limits.frameBytesMax <= limits.peerInboxBytesMax, "an inbox holds a frame");
 assert(
   limits.snapshotPieceBytes + 2 * limits.evidenceBytesMax < limits.snapshotPieceBytesMax,
-  "a snapshot piece has room for the longest entry",
+  "a snapshot piece can hold the longest entry",
 );
 assert(
   limits.snapshotPiecesMax * 42 < limits.snapshotListBytesMax,
-  "the list of a snapshot has room for all pieces",
+  "the list of a snapshot can hold all pieces",
 );
 assert(
   limits.snapshotPiecesMax * 3 < limits.decodeItemsMax,
@@ -279,9 +279,9 @@ assert(limits.evidenceBytesMax <= limits.protocolMessageBytesMax, "a proof is a 
 assert(2 * limits.protocolMessageBytesMax <= limits.payloadBytesMax, "a message fits a block");
 assert(limits.appendBytesMax < limits.payloadBytesMax, "an append fits a block");
 assert(limits.messageBytesMax <= limits.appendBytesMax, "a message fits an append");
-assert(limits.packedBlobBytesMax < limits.bulkBytesMax, "a packed blob fits a bulk answer");
+assert(limits.packedBlobBytesMax < limits.bulkBytesMax, "a packed blob fits a bulk response");
 assert(
   limits.possessionBytesMax < limits.packedBlobBytesMax,
-  "an audit can ask for this much of every large file",
+  "an audit can challenge this much of every large file",
 );
 assert(limits.roundsAheadMax > limits.gcRounds, "the window ahead is wider than the one behind");

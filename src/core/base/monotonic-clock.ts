@@ -6,7 +6,7 @@ export class MonotonicClock {
   /** Sum of all backward jumps so far, milliseconds. */
   #jumpedMs = 0;
 
-  /** Converts the present time of the caller's clock. */
+  /** Converts the current time of the caller's clock. */
   read(nowMs: number): number {
     assert(Number.isFinite(nowMs), "a clock shows a time");
     if (nowMs < this.#lastMs) this.#jumpedMs += this.#lastMs - nowMs;
@@ -20,7 +20,7 @@ export class MonotonicClock {
   }
 
   /** Converts a time of this clock to what the caller's clock will show then. */
-  toCaller(paceMs: number): number {
-    return paceMs - this.#jumpedMs;
+  toCaller(monotonicMs: number): number {
+    return monotonicMs - this.#jumpedMs;
   }
 }

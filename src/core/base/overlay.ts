@@ -4,14 +4,14 @@ import { assert } from "./assert.ts";
 const largeSize = 4096;
 
 /**
- * Entries that an ordered store does not have yet. They hide the stored ones, and the newest value of a key counts.
- * Copying a hundred thousand entries takes 100 ms, so a large map is kept without a copy: its caller must not change it
- * any more.
+ * Entries that are not yet written to an ordered store. They shadow the stored ones, and the newest value of a key
+ * wins. Copying a hundred thousand entries takes 100 ms, so a large map is borrowed instead: the caller must not modify
+ * it afterwards.
  */
 export class Overlay<V> {
   /**
-   * Oldest first. Bound: one per large batch that is not written yet, and one for all small ones; `clear` drops them
-   * once written.
+   * Oldest first. Bound: one layer per unwritten large batch, and one for consecutive small ones; `clear` drops them
+   * once they are written.
    */
   readonly #layers: Layer<V>[] = [];
   #size = 0;
@@ -28,7 +28,7 @@ export class Overlay<V> {
       this.#assertSize();
       return;
     }
-    const top = this.#ownTop();
+    const top = this.#writableTop();
     this.#size -= top.size;
     for (const [key, value] of entries) top.set(key, value);
     this.#size += top.size;
@@ -37,16 +37,16 @@ export class Overlay<V> {
 
   #assertSize(): void {
     const size = this.#layers.reduce((sum, layer) => sum + layer.size, 0);
-    assert(size === this.#size, "nobody changes a map that was handed over");
+    assert(size === this.#size, "a borrowed map is not modified");
   }
 
   /** The newest layer if this overlay may write to it, else a new one. */
-  #ownTop(): Layer<V> {
+  #writableTop(): Layer<V> {
     const top = this.#layers.at(-1);
-    if (top?.isGiven === false) return top;
-    const fresh = new Layer<V>(new Map(), false);
-    this.#layers.push(fresh);
-    return fresh;
+    if (top?.isBorrowed === false) return top;
+    const layer = new Layer<V>(new Map(), false);
+    this.#layers.push(layer);
+    return layer;
   }
 
   /** Returns the map that holds the newest value of a key. */
@@ -61,9 +61,9 @@ export class Overlay<V> {
 
   /** Returns the newest values of keys with `start` ≤ key < `end`, unordered. */
   between(start: string, end: string): Map<string, V> {
-    const found = new Map<string, V>();
-    for (const layer of this.#layers) layer.between(start, end, found);
-    return found;
+    const matches = new Map<string, V>();
+    for (const layer of this.#layers) layer.between(start, end, matches);
+    return matches;
   }
 
   clear(): void {
@@ -74,12 +74,12 @@ export class Overlay<V> {
 
 class Layer<V> {
   readonly entries: Map<string, V>;
-  /** Whether a caller handed the map over. Then it never changes. */
-  readonly isGiven: boolean;
+  /** Whether the map belongs to a caller. If so, it never changes. */
+  readonly isBorrowed: boolean;
 
-  constructor(entries: Map<string, V>, isGiven: boolean) {
+  constructor(entries: Map<string, V>, isBorrowed: boolean) {
     this.entries = entries;
-    this.isGiven = isGiven;
+    this.isBorrowed = isBorrowed;
   }
 
   get size(): number {
@@ -87,38 +87,40 @@ class Layer<V> {
   }
 
   set(key: string, value: V): void {
-    assert(!this.isGiven, "only an own map is written to");
+    assert(!this.isBorrowed, "a borrowed map is not written to");
     this.entries.set(key, value);
   }
 
-  between(start: string, end: string, found: Map<string, V>): void {
+  between(start: string, end: string, matches: Map<string, V>): void {
     for (const key of this.#keys(start, end))
-      if (key >= start && key < end) found.set(key, this.entries.get(key) as V);
+      if (key >= start && key < end) matches.set(key, this.entries.get(key) as V);
   }
 
   #keys(start: string, end: string): Iterable<string> {
-    const kind = start.slice(0, 1);
-    const isOneKind = kind !== "" && kind === end.slice(0, 1);
+    const keySpace = start.slice(0, 1);
+    const isOneKeySpace = keySpace !== "" && keySpace === end.slice(0, 1);
     const { entries } = this;
-    return isOneKind && entries instanceof KindedMap ? entries.keysOf(kind) : entries.keys();
+    return isOneKeySpace && entries instanceof KindedMap
+      ? entries.keysOf(keySpace)
+      : entries.keys();
   }
 }
 
 /**
- * A map that groups its keys by their first character, which is the key space of an entry, while it is filled. To do that
- * for the first range of a large batch would stop the host for a tenth of a second. It must start empty.
+ * A map that indexes its keys by key space (their first character) while it is filled. Building that index for the
+ * first range query on a large batch would block the host for a tenth of a second. It must start empty.
  */
 export class KindedMap<V> extends Map<string, V> {
   /** Bound: the keys that one batch writes; dropped with its layer. */
-  readonly #byKind = new Map<string, string[]>();
+  readonly #byKeySpace = new Map<string, string[]>();
 
   override set(key: string, value: V): this {
     const { size } = this;
     super.set(key, value);
     if (this.size === size) return this;
-    const kind = key.slice(0, 1);
-    const keys = this.#byKind.get(kind);
-    if (keys === undefined) this.#byKind.set(kind, [key]);
+    const keySpace = key.slice(0, 1);
+    const keys = this.#byKeySpace.get(keySpace);
+    if (keys === undefined) this.#byKeySpace.set(keySpace, [key]);
     else keys.push(key);
     return this;
   }
@@ -130,11 +132,11 @@ export class KindedMap<V> extends Map<string, V> {
 
   override clear(): void {
     super.clear();
-    this.#byKind.clear();
+    this.#byKeySpace.clear();
   }
 
   /** The keys that begin with this character. */
-  keysOf(kind: string): readonly string[] {
-    return this.#byKind.get(kind) ?? [];
+  keysOf(keySpace: string): readonly string[] {
+    return this.#byKeySpace.get(keySpace) ?? [];
   }
 }

@@ -33,9 +33,9 @@ export class Prng {
     const copy = [...items];
     for (let i = copy.length - 1; i > 0; i--) {
       const j = this.below(i + 1);
-      const held = copy[i] as T;
+      const swapped = copy[i] as T;
       copy[i] = copy[j] as T;
-      copy[j] = held;
+      copy[j] = swapped;
     }
     return copy;
   }

@@ -2,7 +2,7 @@ import { limits } from "./limits.ts";
 
 const pattern = /^[A-Za-z0-9][A-Za-z0-9._+-]*(\/[A-Za-z0-9][A-Za-z0-9._+-]*)*$/;
 
-/** Whether a register can have this name: parts like names of trees, joined by slashes, at most 200 characters. */
+/** Whether this is a valid register name: components like tree names, joined by slashes, at most 200 characters. */
 export function isRegisterName(name: string): boolean {
   return name.length <= limits.registerNameBytesMax && pattern.test(name);
 }

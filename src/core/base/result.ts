@@ -1,4 +1,4 @@
-/** What is wrong with an input: a stable code, and a sentence for people. */
+/** What is wrong with an input: a stable code, and a human-readable sentence. */
 export interface Fault {
   readonly code: string;
   readonly detail: string;

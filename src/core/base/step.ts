@@ -1,16 +1,16 @@
 /**
- * What a machine asks its host to do after one input: make `records` durable, then perform `effects` in order. Whatever
- * must survive a crash is a record.
+ * What a state machine's host must do after one input: make `records` durable, then perform `effects` in order.
+ * Everything that must survive a crash is a record.
  */
 export interface Step<Record, Effect> {
   readonly records: readonly Record[];
   readonly effects: readonly Effect[];
 }
 
-/** A step to which a machine still adds. */
+/** A step that a state machine is still building. */
 export class StepBuilder<Record, Effect> implements Step<Record, Effect> {
-  /** Bound: one input: the records that it causes. */
+  /** Bound: the records that one input causes. */
   readonly records: Record[] = [];
-  /** Bound: one input: the effects that it causes. */
+  /** Bound: the effects that one input causes. */
   readonly effects: Effect[] = [];
 }

@@ -1,26 +1,27 @@
 import { Allowance, type Author, assert, defined } from "../base/index.ts";
 import { Stall } from "../consensus/index.ts";
 
-/** Time without a batch until a peer is asked for its inventory, and between two such questions, milliseconds. */
+/** Time without a batch until this host requests a peer's inventory, and between two such requests, milliseconds. */
 const stalledMs = 1000;
-/** How often each peer may have an inventory of this host. */
-const answers = { everyMs: 500, atOnce: 2 };
-assert(answers.everyMs <= stalledMs, "a stalled host asks no more often than peers answer");
+/** Rate limit on the inventories that this host sends to each peer. */
+const responseRate = { everyMs: 500, atOnce: 2 };
+assert(responseRate.everyMs <= stalledMs, "requests stay within the peers' rate limit");
 
 /**
- * Anti-entropy among writers (`dag.md` §10). A host fetches the records that others name. But a cheater can show one honest
- * host alone a record that decides something, and that nothing else names. The other hosts never learn of it and stall. A
- * stalled host therefore asks its peers in turn for their inventories, so that whatever one honest host has reaches all.
+ * Anti-entropy among writers (`dag.md` §10). A host fetches the records that others reference. But a Byzantine writer
+ * can send a decisive record that nothing else references to a single honest host. The other hosts never learn of it,
+ * and stall. A stalled host therefore requests its peers' inventories round-robin, so that whatever one honest host has
+ * reaches all.
  */
 export class AntiEntropy {
   readonly #stall = new Stall();
-  readonly #answers = new Allowance<Author>(answers);
-  #askedMs = Number.NEGATIVE_INFINITY;
-  #asked: Author | undefined;
-  /** Peers that owe an answer. Bound: the writers; an answer or a lost link removes one. */
-  readonly #owed = new Set<Author>();
+  readonly #responseLimiter = new Allowance<Author>(responseRate);
+  #lastRequestMs = Number.NEGATIVE_INFINITY;
+  #lastPeer: Author | undefined;
+  /** Peers with an outstanding request. Bound: the writers; a response or a lost link removes one. */
+  readonly #outstanding = new Set<Author>();
 
-  /** Returns the peer to ask now, if any. Called after every input. */
+  /** Returns the peer to send a request to now, if any. Called after every input. */
   next(
     state: {
       readonly lastCommit: number;
@@ -31,21 +32,21 @@ export class AntiEntropy {
   ): Author | undefined {
     this.#stall.see(state, atMs);
     if (this.#dueMs(atMs) > atMs) return undefined;
-    // Also if no peer is reachable, else this host would wake without a pause.
-    this.#askedMs = atMs;
-    assert(this.#dueMs(atMs) > atMs, "the next question is due later");
+    // Also set if no peer is reachable; otherwise this host would wake up in a busy loop.
+    this.#lastRequestMs = atMs;
+    assert(this.#dueMs(atMs) > atMs, "the next request is due later");
     if (state.reachable.size === 0) return undefined;
     const peers = [...state.reachable].sort((a, b) => a - b);
-    const last = this.#asked ?? -1;
-    this.#asked = peers.find((peer) => peer > last) ?? defined(peers[0], "a reachable peer");
-    this.#owed.add(this.#asked);
-    return this.#asked;
+    const last = this.#lastPeer ?? -1;
+    this.#lastPeer = peers.find((peer) => peer > last) ?? defined(peers[0], "a reachable peer");
+    this.#outstanding.add(this.#lastPeer);
+    return this.#lastPeer;
   }
 
   #dueMs(atMs: number): number {
     const { sinceMs } = this.#stall;
     if (sinceMs === undefined) return Number.POSITIVE_INFINITY;
-    return Math.max(sinceMs, Math.min(this.#askedMs, atMs)) + stalledMs;
+    return Math.max(sinceMs, Math.min(this.#lastRequestMs, atMs)) + stalledMs;
   }
 
   /** When to call {@link next} again; infinite while nothing waits to be ordered. */
@@ -53,17 +54,17 @@ export class AntiEntropy {
     return this.#dueMs(atMs);
   }
 
-  /** Whether `peer` owed an answer. It is settled now. */
+  /** Records a response. Returns whether a request to `peer` was outstanding. */
   answered(peer: Author): boolean {
-    return this.#owed.delete(peer);
+    return this.#outstanding.delete(peer);
   }
 
   forget(peer: Author): void {
-    this.#owed.delete(peer);
+    this.#outstanding.delete(peer);
   }
 
-  /** Whether `peer` may have another inventory now. If so, it counts as sent. */
+  /** Whether the rate limit allows sending `peer` another inventory now. If so, it counts as sent. */
   mayTell(peer: Author, atMs: number): boolean {
-    return this.#answers.take(peer, atMs);
+    return this.#responseLimiter.take(peer, atMs);
   }
 }

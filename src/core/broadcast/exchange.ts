@@ -12,10 +12,10 @@ import {
 } from "../codec/index.ts";
 import { type Progress, progressShape, progressValue } from "./progress.ts";
 
-/** The message that two hosts exchange. Without records it has about 60 bytes. */
+/** The gossip message that two hosts exchange. Without records it has about 60 bytes. */
 export interface Exchange {
   readonly progress: Progress;
-  /** The sender, if others can reach it. A host that is behind may ask it for news. */
+  /** The sender, if others can reach it. A host that is behind may request commits from it. */
   readonly from: PublicKey | null;
   /** Mirror records, the sender's own first. `null`: the sender gives none and wants none. */
   readonly records: readonly Uint8Array[] | null;

@@ -4,7 +4,7 @@ import { type Author, assert, limits, type Prng } from "../base/index.ts";
 export interface Wanted {
   readonly key: string;
   readonly rank: number;
-  /** The peer that named it, and so must have it. */
+  /** The peer that referenced it, and so must have it. */
   readonly hint: Author | undefined;
   /** Returns the time until it is first requested, milliseconds. */
   readonly graceMs?: () => number;
@@ -17,31 +17,34 @@ export interface FetchRequest {
 }
 
 interface Attempt {
-  /** Peers asked in the present round. */
-  readonly asked: Set<Author>;
+  /** Peers that were tried in the current pass. */
+  readonly tried: Set<Author>;
   nextAtMs: number;
   attempts: number;
 }
 
-const begun = (graceMs: number, nowMs: number): Attempt => ({
-  asked: new Set(),
+const newAttempt = (graceMs: number, nowMs: number): Attempt => ({
+  tried: new Set(),
   nextAtMs: graceMs === 0 ? 0 : nowMs + graceMs,
   attempts: 0,
 });
 
-/** Time until another peer is asked for the same item, milliseconds. It doubles once all were asked. */
+/** Time until the same item is requested from another peer, milliseconds. It doubles once all peers were tried. */
 export interface RetryMs {
   readonly first: number;
   readonly longest: number;
 }
 
 /**
- * Chooses the peer to ask for each missing record (`dag.md` §10): first the one that named it, then random others, one
- * at a time. The most urgent records come first.
+ * The block synchroniser's choice of peers (`dag.md` §10). It requests each missing record first from the peer that
+ * referenced it, then from random others, one at a time. The most urgent records come first.
  */
 export class Fetcher {
   readonly #random: Prng;
-  /** Bound: the missing blocks (256 per cause); those found or given up are removed at the next check. */
+  /**
+   * Bound: the missing records (256 per charged writer). Those that arrived or were given up are removed on the next
+   * call.
+   */
   readonly #attempts = new Map<string, Attempt>();
 
   readonly #retryMs: RetryMs;
@@ -51,31 +54,34 @@ export class Fetcher {
     this.#random = random;
   }
 
-  /** Returns the requests that are due. `wanted` lists all missing items: others are forgotten. */
+  /** Returns the requests that are due. `missing` lists all missing items; any others are forgotten. */
   requests(
-    wanted: readonly Wanted[],
+    missing: readonly Wanted[],
     reachable: ReadonlySet<Author>,
     nowMs: number,
   ): readonly FetchRequest[] {
-    this.#forgetArrived(wanted);
+    this.#forgetArrived(missing);
     const { first, longest } = this.#retryMs;
     const byPeer = new Map<Author, string[]>();
-    for (const item of wanted.toSorted((a, b) => a.rank - b.rank)) {
-      const attempt = this.#attempts.get(item.key) ?? begun(item.graceMs?.() ?? 0, nowMs);
+    for (const item of missing.toSorted((a, b) => a.rank - b.rank)) {
+      const attempt = this.#attempts.get(item.key) ?? newAttempt(item.graceMs?.() ?? 0, nowMs);
       this.#attempts.set(item.key, attempt);
       if (attempt.nextAtMs > nowMs) continue;
       const peer = this.#choose(item, attempt, reachable);
       if (peer === undefined) continue;
-      assert(reachable.has(peer) && !attempt.asked.has(peer), "reachable peers take turns");
+      assert(
+        reachable.has(peer) && !attempt.tried.has(peer),
+        "each reachable peer is tried once per pass",
+      );
       const keys = byPeer.get(peer) ?? [];
       if (keys.length >= limits.fetchRefsMax) continue;
       byPeer.set(peer, [...keys, item.key]);
-      attempt.asked.add(peer);
-      // All peers are asked once in quick succession. What none of them has is then requested ever more rarely.
-      const rounds = Math.floor(attempt.attempts++ / Math.max(1, reachable.size));
-      attempt.nextAtMs = nowMs + Math.min(first * 2 ** rounds, longest);
+      attempt.tried.add(peer);
+      // Every peer is tried once in quick succession. An item that none of them has is then retried with backoff.
+      const passes = Math.floor(attempt.attempts++ / Math.max(1, reachable.size));
+      attempt.nextAtMs = nowMs + Math.min(first * 2 ** passes, longest);
     }
-    assert(this.#attempts.size === wanted.length, "exactly the missing items have attempts");
+    assert(this.#attempts.size === missing.length, "exactly the missing items have attempts");
     return [...byPeer].map(([peer, keys]) => ({ peer, keys }));
   }
 
@@ -86,17 +92,17 @@ export class Fetcher {
     return next;
   }
 
-  #forgetArrived(wanted: readonly Wanted[]): void {
-    const keys = new Set(wanted.map((item) => item.key));
+  #forgetArrived(missing: readonly Wanted[]): void {
+    const keys = new Set(missing.map((item) => item.key));
     for (const key of this.#attempts.keys()) if (!keys.has(key)) this.#attempts.delete(key);
   }
 
   #choose(item: Wanted, attempt: Attempt, reachable: ReadonlySet<Author>): Author | undefined {
-    if (item.hint !== undefined && reachable.has(item.hint) && !attempt.asked.has(item.hint))
+    if (item.hint !== undefined && reachable.has(item.hint) && !attempt.tried.has(item.hint))
       return item.hint;
-    let others = [...reachable].filter((peer) => !attempt.asked.has(peer));
+    let others = [...reachable].filter((peer) => !attempt.tried.has(peer));
     if (others.length === 0) {
-      attempt.asked.clear();
+      attempt.tried.clear();
       others = [...reachable];
     }
     return others[this.#random.below(others.length)];

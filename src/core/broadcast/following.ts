@@ -2,33 +2,33 @@ import { assert, defined, MonotonicClock, type Prng } from "../base/index.ts";
 import type { Ask, Broadcast, BroadcastOptions, Told } from "./contract.ts";
 import { isAhead, noProgress, type Progress } from "./progress.ts";
 
-/** Time that announced news may take to arrive from another source before they are requested, milliseconds. */
+/** Time that announced commits may take to arrive from another source before they are requested, milliseconds. */
 const graftMs = 300;
-/** Time for which a source is avoided after a useless answer, milliseconds. */
+/** Time for which a source is avoided after a useless response, milliseconds. */
 const avoidMs = { nothing: 1000, silent: 1000, full: 60_000, false: 60_000 };
-/** Time until full anchors are asked for a place again, milliseconds. It doubles every time. */
+/** Time until the anchors are tried again after one had no free follower slot, milliseconds. It doubles every time. */
 const anchorsFullMs = { first: 600_000, longest: 86_400_000 };
-/** Age of the newest lease at which this host asks the writers directly, milliseconds. */
+/** Age of the newest lease at which this host polls the writers directly, milliseconds. */
 const staleMs = 150_000;
 /** Time between two such requests, milliseconds. It doubles while the lease stays stale. */
 const anchorEveryMs = { first: 5000, longest: 60_000 };
-/** Pending announcements, each by another source. */
+/** Limit on pending announcements, each from a different source. */
 const announcedMax = 16;
 
-interface Asked extends Ask {
+interface OpenRequest extends Ask {
   readonly sinceMs: number;
-  /** Whether it was asked because the newest lease was stale. */
+  /** Whether it was sent because the newest lease was stale. */
   readonly wasStale: boolean;
 }
 
-interface Announced {
+interface Announcement {
   readonly progress: Progress;
   readonly dueMs: number;
 }
 
 /**
- * Follows several sources. One of them sends news at once. The others only announce news, and are asked for them if
- * they do not arrive in time. The source that delivers news first becomes the sending one. So news spread along a
+ * Follows several sources. One of them sends new commits at once. The others only announce them, and get a request if
+ * the commits do not arrive in time. The source that delivers first becomes the sender. So commits spread along a
  * self-healing tree, and nothing is sent twice (Plumtree: Leitão, Pereira and Rodrigues 2007). Long-polling replaces
  * the pushed messages of the paper.
  */
@@ -36,35 +36,38 @@ export class Following implements Broadcast {
   readonly #anchors: readonly string[];
   readonly #neighbours: () => readonly string[];
   readonly #isTrusted: (source: string) => boolean;
-  readonly #onMisled: () => void;
+  readonly #onWithheld: () => void;
   readonly #random: Prng;
-  readonly #atOnce: number;
-  /** For all times below but {@link #sinceMs}: the clock may be put right. */
+  readonly #followedMax: number;
+  /** For all times below except {@link #sinceMs}, because the wall clock may be adjusted. */
   readonly #time = new MonotonicClock();
-  /** Source → its request in flight. Bound: as `#asking` of `news-asker.ts`. */
-  readonly #asked = new Map<string, Asked>();
-  /** Bound: recently asked sources; removed after a minute at most. */
-  readonly #avoidUntilMs = new Map<string, number>();
-  /** Bound: `announcedMax` (16), each from another source; removed when the news arrived or was requested. */
-  readonly #announced = new Map<string, Announced>();
   /**
-   * Sources that accepted this host as a follower. The one that delivered news last comes first. Bound: *f* + 1
-   * sources; one that delivers news first replaces another.
+   * Source → its request in flight. Bound: one per source: 2 × `followedMax` long polls, and the short requests for
+   * announcements and stale leases.
+   */
+  readonly #inFlight = new Map<string, OpenRequest>();
+  /** Bound: the sources that were contacted recently; each is removed after a minute at most. */
+  readonly #avoidUntilMs = new Map<string, number>();
+  /** Bound: `announcedMax` (16) sources; an entry is removed once its commits arrive or are requested. */
+  readonly #announcements = new Map<string, Announcement>();
+  /**
+   * Sources that accepted this host as a follower. The one that delivered commits last comes first. Bound: *f* + 1
+   * sources; one that delivers first replaces another.
    */
   #followed: readonly string[] = [];
   #progress = noProgress;
-  /** When this host began to look for news, milliseconds. */
+  /** When this host began to follow, milliseconds. */
   #sinceMs: number | undefined;
   readonly #anchorsFull = { untilMs: 0, waitMs: anchorsFullMs.first };
-  readonly #anchorAsk = { dueMs: 0, waitMs: anchorEveryMs.first };
+  readonly #anchorPoll = { dueMs: 0, waitMs: anchorEveryMs.first };
 
   constructor(options: BroadcastOptions) {
     this.#anchors = options.anchors;
     this.#neighbours = options.neighbours ?? (() => []);
     this.#isTrusted = options.isTrusted ?? (() => true);
-    this.#onMisled = options.onMisled ?? (() => undefined);
+    this.#onWithheld = options.onMisled ?? (() => undefined);
     this.#random = options.random;
-    this.#atOnce = options.atOnce;
+    this.#followedMax = options.atOnce;
   }
 
   get followed(): readonly string[] {
@@ -72,25 +75,25 @@ export class Following implements Broadcast {
   }
 
   #assertInvariants(): void {
-    assert(this.#followed.length <= this.#atOnce, "few sources are followed at a time");
+    assert(this.#followed.length <= this.#followedMax, "few sources are followed at a time");
     assert(new Set(this.#followed).size === this.#followed.length, "a source is followed once");
-    assert(this.#announced.size <= announcedMax, "pending announcements are bounded");
-    assert(this.#waiting <= 2 * this.#atOnce, "few requests wait for news");
+    assert(this.#announcements.size <= announcedMax, "pending announcements are bounded");
+    assert(this.#longPolls <= 2 * this.#followedMax, "long polls are bounded");
     assert(
-      [...this.#announced.values()].every(({ progress }) => isAhead(progress, this.#progress)),
-      "pending announcements are news",
+      [...this.#announcements.values()].every(({ progress }) => isAhead(progress, this.#progress)),
+      "pending announcements are ahead of this host",
     );
     assert(
       this.#anchorsFull.waitMs <= anchorsFullMs.longest,
-      "full anchors are asked again in time",
+      "the backoff from full anchors is bounded",
     );
     assert(
-      this.#anchorAsk.waitMs <= anchorEveryMs.longest,
-      "anchors are asked while the lease is stale",
+      this.#anchorPoll.waitMs <= anchorEveryMs.longest,
+      "anchors are polled while the lease is stale",
     );
   }
 
-  /** Whether the newest lease is so old that the followed sources may be withholding news. */
+  /** Whether the newest lease is so old that the followed sources may be withholding commits. */
   isStale(nowMs: number): boolean {
     this.#sinceMs = Math.min(this.#sinceMs ?? nowMs, nowMs);
     return nowMs > Math.max(this.#progress.leaseS * 1000, this.#sinceMs) + staleMs;
@@ -98,142 +101,149 @@ export class Following implements Broadcast {
 
   advanced(progress: Progress): void {
     this.#progress = progress;
-    for (const [source, announced] of this.#announced)
-      if (!isAhead(announced.progress, progress)) this.#announced.delete(source);
+    for (const [source, announcement] of this.#announcements)
+      if (!isAhead(announcement.progress, progress)) this.#announcements.delete(source);
     this.#assertInvariants();
   }
 
   /**
-   * Takes a claim about the progress of a source, which anybody can make. For followed sources only their own word
-   * counts, since a pending announcement keeps a source from being asked.
+   * Records an unauthenticated claim about the progress of a source. For a followed source only its own responses
+   * count, since a pending announcement suspends the requests to it.
    */
   heard(source: string, progress: Progress, nowMs: number): void {
-    if (!this.#followed.includes(source) && !this.#asked.has(source))
+    if (!this.#followed.includes(source) && !this.#inFlight.has(source))
       this.#announce(source, progress, this.#time.read(nowMs));
   }
 
-  #announce(source: string, progress: Progress, paceMs: number): void {
-    const isKnown = this.#announced.has(source) || this.#announced.size >= announcedMax;
+  #announce(source: string, progress: Progress, monotonicMs: number): void {
+    const isKnown = this.#announcements.has(source) || this.#announcements.size >= announcedMax;
     if (isKnown || !isAhead(progress, this.#progress)) return;
-    this.#announced.set(source, { progress, dueMs: paceMs + graftMs });
+    this.#announcements.set(source, { progress, dueMs: monotonicMs + graftMs });
   }
 
   due(nowMs: number): readonly Ask[] {
-    const paceMs = this.#time.read(nowMs);
-    const asks = [...this.#grafts(paceMs), ...this.#askAnchor(paceMs, this.isStale(nowMs))];
+    const monotonicMs = this.#time.read(nowMs);
+    const requests = [
+      ...this.#grafts(monotonicMs),
+      ...this.#pollAnchor(monotonicMs, this.isStale(nowMs)),
+    ];
     for (;;) {
-      const source = this.#choose(paceMs);
-      // The source of the last news is asked for the next at once, even while others hold a request open.
-      const isNeeded = source === this.#followed[0] && this.#waiting < 2 * this.#atOnce;
-      if (source === undefined || !(isNeeded || this.#waiting < this.#atOnce)) break;
-      const hasEager = [...this.#asked.values()].some(({ how }) => how === "eager");
+      const source = this.#choose(monotonicMs);
+      // The source that delivered last gets the next request at once, even while others hold a request open.
+      const isNeeded = source === this.#followed[0] && this.#longPolls < 2 * this.#followedMax;
+      if (source === undefined || !(isNeeded || this.#longPolls < this.#followedMax)) break;
+      const hasEager = [...this.#inFlight.values()].some(({ how: mode }) => mode === "eager");
       const isEager = source === this.#followed[0] || !hasEager;
-      asks.push(this.#ask({ source, how: isEager ? "eager" : "lazy" }, paceMs));
+      requests.push(this.#startRequest({ source, how: isEager ? "eager" : "lazy" }, monotonicMs));
     }
     this.#assertInvariants();
-    return asks;
+    return requests;
   }
 
   wakeMs(nowMs: number): number {
-    const paceMs = this.#time.read(nowMs);
-    const times = [...this.#announced.values()].map(({ dueMs }) => dueMs);
-    if (this.#waiting < this.#atOnce) times.push(...this.#avoidUntilMs.values());
-    if (this.isStale(nowMs)) times.push(this.#anchorAsk.dueMs);
-    return this.#time.toCaller(Math.min(paceMs + 60_000, ...times.filter((ms) => ms > paceMs)));
+    const monotonicMs = this.#time.read(nowMs);
+    const times = [...this.#announcements.values()].map(({ dueMs }) => dueMs);
+    if (this.#longPolls < this.#followedMax) times.push(...this.#avoidUntilMs.values());
+    if (this.isStale(nowMs)) times.push(this.#anchorPoll.dueMs);
+    return this.#time.toCaller(
+      Math.min(monotonicMs + 60_000, ...times.filter((ms) => ms > monotonicMs)),
+    );
   }
 
-  told({ source, how }: Ask, told: Told, nowMs: number): void {
-    const { sinceMs, wasStale } = defined(this.#asked.get(source), "the request of a result");
-    this.#asked.delete(source);
-    const paceMs = this.#time.read(nowMs);
-    if (typeof told === "object") {
+  told({ source, how: mode }: Ask, result: Told, nowMs: number): void {
+    const { sinceMs, wasStale } = defined(this.#inFlight.get(source), "the request of a result");
+    this.#inFlight.delete(source);
+    const monotonicMs = this.#time.read(nowMs);
+    if (typeof result === "object") {
       this.#follow(source, "last");
-      return this.#announce(source, told.ahead, paceMs);
+      return this.#announce(source, result.ahead, monotonicMs);
     }
-    if (told === "news") {
+    if (result === "news") {
       this.#follow(source, "first");
-      return wasStale ? this.#onMisled() : undefined;
+      return wasStale ? this.#onWithheld() : undefined;
     }
-    if (told === "full" && this.#anchors.includes(source)) this.#leaveAnchors(paceMs);
-    const hasWaited = paceMs >= sinceMs + avoidMs.nothing / 2;
-    if (told === "nothing" && hasWaited && how !== "now") return this.#follow(source, "last");
-    this.#avoid(source, paceMs + avoidMs[told]);
+    if (result === "full" && this.#anchors.includes(source)) this.#backOffAnchors(monotonicMs);
+    const hasWaited = monotonicMs >= sinceMs + avoidMs.nothing / 2;
+    if (result === "nothing" && hasWaited && mode !== "now") return this.#follow(source, "last");
+    this.#avoid(source, monotonicMs + avoidMs[result]);
   }
 
-  #follow(source: string, place: "first" | "last"): void {
+  #follow(source: string, position: "first" | "last"): void {
     const isKnown = this.#followed.includes(source);
-    if (place === "last" && (isKnown || this.#followed.length >= this.#atOnce)) return;
-    const others = this.#followed.filter((one) => one !== source);
-    const followed = place === "first" ? [source, ...others] : [...others, source];
-    this.#followed = followed.slice(0, this.#atOnce);
+    if (position === "last" && (isKnown || this.#followed.length >= this.#followedMax)) return;
+    const others = this.#followed.filter((other) => other !== source);
+    const followed = position === "first" ? [source, ...others] : [...others, source];
+    this.#followed = followed.slice(0, this.#followedMax);
     this.#assertInvariants();
   }
 
-  /** Leaves all anchors alone after one of them was full. So many readers cause them few requests. */
-  #leaveAnchors(paceMs: number): void {
+  /** Backs off from all anchors after one of them was full, so that many readers cause them few requests. */
+  #backOffAnchors(monotonicMs: number): void {
     const full = this.#anchorsFull;
-    full.untilMs = paceMs + full.waitMs * (0.5 + this.#random.next() / 2 ** 32);
+    full.untilMs = monotonicMs + full.waitMs * (0.5 + this.#random.next() / 2 ** 32);
     full.waitMs = Math.min(2 * full.waitMs, anchorsFullMs.longest);
   }
 
   #avoid(source: string, untilMs: number): void {
-    this.#followed = this.#followed.filter((one) => one !== source);
+    this.#followed = this.#followed.filter((other) => other !== source);
     this.#avoidUntilMs.set(source, untilMs);
   }
 
-  /** Number of requests that wait for news. */
-  get #waiting(): number {
-    return [...this.#asked.values()].filter(({ how }) => how !== "now").length;
+  /** Number of open long-poll requests. */
+  get #longPolls(): number {
+    return [...this.#inFlight.values()].filter(({ how: mode }) => mode !== "now").length;
   }
 
-  #ask(ask: Ask, paceMs: number, wasStale = false): Ask {
-    assert(!this.#asked.has(ask.source), "a source has one request at a time");
-    this.#asked.set(ask.source, { ...ask, sinceMs: paceMs, wasStale });
-    return ask;
+  #startRequest(request: Ask, monotonicMs: number, wasStale = false): Ask {
+    assert(!this.#inFlight.has(request.source), "a source has one request at a time");
+    this.#inFlight.set(request.source, { ...request, sinceMs: monotonicMs, wasStale });
+    return request;
   }
 
-  /** Requests announced news that did not arrive in time. */
-  #grafts(paceMs: number): readonly Ask[] {
-    const late = [...this.#announced].filter(
-      ([source, { dueMs }]) => dueMs <= paceMs && !this.#asked.has(source),
+  /** Requests announced commits that did not arrive in time (a graft, in Plumtree). */
+  #grafts(monotonicMs: number): readonly Ask[] {
+    const overdue = [...this.#announcements].filter(
+      ([source, { dueMs }]) => dueMs <= monotonicMs && !this.#inFlight.has(source),
     );
-    return late.map(([source]) => {
-      this.#announced.delete(source);
-      return this.#ask({ source, how: "now" }, paceMs);
+    return overdue.map(([source]) => {
+      this.#announcements.delete(source);
+      return this.#startRequest({ source, how: "now" }, monotonicMs);
     });
   }
 
-  /** Asks an anchor directly while the lease is stale, since all followed sources may be liars. */
-  #askAnchor(paceMs: number, isStale: boolean): readonly Ask[] {
-    const ask = this.#anchorAsk;
-    if (!isStale) ask.waitMs = anchorEveryMs.first;
-    if (!isStale || ask.dueMs > paceMs) return [];
-    ask.dueMs = paceMs + ask.waitMs * (0.5 + this.#random.next() / 2 ** 32);
-    ask.waitMs = Math.min(2 * ask.waitMs, anchorEveryMs.longest);
-    const free = this.#anchors.filter(
-      (source) => !this.#asked.has(source) && this.#isTrusted(source),
+  /** Polls an anchor directly while the lease is stale, since all followed sources may be Byzantine. */
+  #pollAnchor(monotonicMs: number, isStale: boolean): readonly Ask[] {
+    const poll = this.#anchorPoll;
+    if (!isStale) poll.waitMs = anchorEveryMs.first;
+    if (!isStale || poll.dueMs > monotonicMs) return [];
+    poll.dueMs = monotonicMs + poll.waitMs * (0.5 + this.#random.next() / 2 ** 32);
+    poll.waitMs = Math.min(2 * poll.waitMs, anchorEveryMs.longest);
+    const candidates = this.#anchors.filter(
+      (source) => !this.#inFlight.has(source) && this.#isTrusted(source),
     );
-    const source = free[this.#random.below(free.length)];
-    return source === undefined ? [] : [this.#ask({ source, how: "now" }, paceMs, true)];
+    const source = candidates[this.#random.below(candidates.length)];
+    return source === undefined
+      ? []
+      : [this.#startRequest({ source, how: "now" }, monotonicMs, true)];
   }
 
-  /** Chooses the next source to ask: a followed one, else an anchor, else a neighbour. */
-  #choose(paceMs: number): string | undefined {
+  /** Chooses the next source to contact: a followed one, else an anchor, else a neighbour. */
+  #choose(monotonicMs: number): string | undefined {
     for (const [source, untilMs] of this.#avoidUntilMs)
-      if (untilMs <= paceMs) this.#avoidUntilMs.delete(source);
-    const isFree = (source: string): boolean =>
-      !this.#asked.has(source) &&
-      !this.#announced.has(source) &&
+      if (untilMs <= monotonicMs) this.#avoidUntilMs.delete(source);
+    const isAvailable = (source: string): boolean =>
+      !this.#inFlight.has(source) &&
+      !this.#announcements.has(source) &&
       !this.#avoidUntilMs.has(source) &&
       this.#isTrusted(source);
-    const followed = this.#followed.find(isFree);
+    const followed = this.#followed.find(isAvailable);
     if (followed !== undefined) return followed;
     const neighbours = this.#neighbours().filter(
-      (one) => isFree(one) && !this.#anchors.includes(one),
+      (other) => isAvailable(other) && !this.#anchors.includes(other),
     );
-    const isTurnedAway = paceMs < this.#anchorsFull.untilMs && neighbours.length > 0;
-    const anchors = isTurnedAway ? [] : this.#anchors.filter(isFree);
-    const others = anchors.length > 0 ? anchors : neighbours;
-    return others[this.#random.below(others.length)];
+    const isBackingOff = monotonicMs < this.#anchorsFull.untilMs && neighbours.length > 0;
+    const anchors = isBackingOff ? [] : this.#anchors.filter(isAvailable);
+    const candidates = anchors.length > 0 ? anchors : neighbours;
+    return candidates[this.#random.below(candidates.length)];
   }
 }

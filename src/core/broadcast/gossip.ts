@@ -21,12 +21,12 @@ assert(
   "mirror records spread before they expire",
 );
 /**
- * A newcomer makes up to `exchanges` quick exchanges, until it has enough neighbours. A host that changes what it holds
- * makes as many, since others count on it.
+ * A newcomer makes up to `exchanges` quick exchanges, until it has enough neighbours. So does a host whose URL or
+ * mirrored set changes, since others rely on those.
  */
 const newcomer = { exchangeMs: 1000, exchanges: 12, neighbours: 6 };
-/** Unanswered exchanges after which a neighbour counts as gone. */
-const silentMax = 3;
+/** Consecutive failed exchanges after which a neighbour counts as gone. */
+const failuresMax = 3;
 
 /** An exchange to make: the partner, and the message for it. */
 export interface Encounter {
@@ -41,50 +41,50 @@ export interface GossipHost {
   readonly key: PublicKey;
   readonly verifier: Verifier;
   readonly random: Prng;
-  /** 32 bytes that nobody else knows. */
+  /** 32 secret bytes, known only to this host. */
   readonly secret: Uint8Array;
-  /** The writers of the present epoch, which all hosts know. */
+  /** The writers of the current epoch, which all hosts know. */
   anchors(): readonly { readonly url: string; readonly key: PublicKey }[];
   /** Whether this host is a writer itself. */
   isAnchor(): boolean;
   /** This host's own mirror record; `undefined` if others cannot reach it. */
   own(): SignedRecord | undefined;
   progress(): Progress;
-  /** Reports the progress that a reachable host has, or that somebody claims it has. */
+  /** Reports the progress of a reachable host. The claim may be unauthenticated. */
   heard(url: string, progress: Progress): void;
-  /** Whether this host may contact a URL that others chose. */
+  /** Whether this host may contact a URL that others chose (the SSRF guard). */
   mayAsk(url: string): boolean;
   /** A second consumer of mirror records: writers audit all mirrors. */
-  readonly roll?: RecordRoll | undefined;
+  readonly roll?: RecordConsumer | undefined;
 }
 
 /** Consumes mirror records. */
-interface RecordRoll {
+interface RecordConsumer {
   isNews(record: MirrorRecord, nowS: number): boolean;
   hear(record: SignedRecord, nowS: number): void;
 }
 
 /**
  * Runs anti-entropy among hosts: from time to time each exchanges its progress with a random other one, and the one
- * that is behind requests what it lacks (push-pull: Demers et al. 1987). So news reach all hosts even if the broadcast
- * tree fails. The same exchanges spread mirror records, from which hosts learn of one another.
+ * that is behind requests what it lacks (push-pull: Demers et al. 1987). So commits reach all hosts even if the
+ * broadcast tree fails. The same exchanges spread mirror records, from which hosts learn of one another.
  */
 export class Gossip {
   readonly view: PeerView;
   readonly #host: GossipHost;
-  /** Neighbour → its unanswered exchanges in a row. Bound: the neighbours; removed with them. */
-  readonly #silent = new Map<PublicKey, number>();
+  /** Neighbour → its consecutive failed exchanges. Bound: the neighbours; removed with them. */
+  readonly #failures = new Map<PublicKey, number>();
   /**
-   * Neighbours that answered at the address in their record. A record can name any address. Bound: the neighbours;
+   * Neighbours that responded at the address in their record. A record can name any address. Bound: the neighbours;
    * removed with them.
    */
-  readonly #met = new Set<PublicKey>();
-  /** For {@link #dueMs}: the clock may be put right. */
+  readonly #confirmed = new Set<PublicKey>();
+  /** For {@link #dueMs}, because the wall clock may be adjusted. */
   readonly #time = new MonotonicClock();
   #count = 0;
   #dueMs = 0;
-  /** Where this host is and what it holds, as its last message says. */
-  #told: string | undefined;
+  /** This host's URL and mirrored set, as it last advertised them. */
+  #advertised: string | undefined;
   #hasChanged = false;
   #nextAnchor: number;
 
@@ -94,14 +94,14 @@ export class Gossip {
     this.view = new PeerView({ ...host, isOther: (key) => key !== host.key });
   }
 
-  /** Whether the host with this key answered at its URL. */
+  /** Whether the host with this key has responded at its URL. */
   hasMet(key: PublicKey): boolean {
-    return this.#met.has(key);
+    return this.#confirmed.has(key);
   }
 
-  /** Base URLs of the neighbours that answered there. */
+  /** Base URLs of the neighbours that have responded there. */
   get sources(): readonly string[] {
-    return this.view.neighbours.flatMap(({ key, url }) => (this.#met.has(key) ? [url] : []));
+    return this.view.neighbours.flatMap(({ key, url }) => (this.#confirmed.has(key) ? [url] : []));
   }
 
   /** When the next exchange is due, milliseconds. */
@@ -109,53 +109,54 @@ export class Gossip {
     return this.#time.toCaller(this.#dueMs);
   }
 
-  get #isNew(): boolean {
-    const isAlone = this.view.neighbours.length < newcomer.neighbours;
-    return (isAlone || this.#hasChanged) && this.#count < newcomer.exchanges;
+  get #isNewcomer(): boolean {
+    const hasFewNeighbours = this.view.neighbours.length < newcomer.neighbours;
+    return (hasFewNeighbours || this.#hasChanged) && this.#count < newcomer.exchanges;
   }
 
-  /** Returns this host's own record, and notices a change in it that others should soon know. */
-  #own(): SignedRecord | undefined {
+  /** Returns this host's own record, and detects changes that others should learn of soon. */
+  #ownRecord(): SignedRecord | undefined {
     const own = this.#host.own();
     if (own === undefined) return undefined;
     assert(own.key === this.#host.key, "a host describes itself");
-    const told = JSON.stringify([own.url, own.trees]);
-    if (this.#told !== undefined && this.#told !== told) {
+    const advertised = JSON.stringify([own.url, own.trees]);
+    if (this.#advertised !== undefined && this.#advertised !== advertised) {
       this.#hasChanged = true;
       this.#count = 0;
     }
-    this.#told = told;
+    this.#advertised = advertised;
     return own;
   }
 
-  /** Replaces all neighbours, because they withheld news. The host looks for others like a newcomer. */
+  /** Replaces all neighbours, because they withheld commits. The host looks for others like a newcomer. */
   renew(): void {
     this.view.renew();
     this.#count = 0;
     this.#dueMs = 0;
-    assert(this.#isNew, "a host without neighbours is a newcomer");
+    assert(this.#isNewcomer, "a host without neighbours is a newcomer");
   }
 
-  /** Returns the exchange to make now, if any. The host reports the answer with {@link answered}. */
+  /** Returns the exchange to make now, if any. The host reports the response with {@link onResponse}. */
   due(nowMs: number): Encounter | undefined {
-    const paceMs = this.#time.read(nowMs);
-    if (paceMs < this.#dueMs) return undefined;
+    const monotonicMs = this.#time.read(nowMs);
+    if (monotonicMs < this.#dueMs) return undefined;
     const { random } = this.#host;
-    const own = this.#own();
-    const isNew = this.#isNew;
+    const own = this.#ownRecord();
+    const isNewcomer = this.#isNewcomer;
     this.#dueMs =
-      paceMs + (isNew ? newcomer.exchangeMs : exchangeMs) * (0.75 + random.below(512) / 1024);
+      monotonicMs +
+      (isNewcomer ? newcomer.exchangeMs : exchangeMs) * (0.75 + random.below(512) / 1024);
     this.view.expire(Math.floor(nowMs / 1000));
-    for (const keys of [this.#met, this.#silent])
+    for (const keys of [this.#confirmed, this.#failures])
       for (const key of keys.keys()) if (this.view.get(key) === undefined) keys.delete(key);
-    assert(this.#met.size <= this.view.size, "only known hosts count as met");
-    assert(this.#silent.size <= this.view.size, "only known hosts count as silent");
-    const hasRecords = isNew || this.#count % recordsEvery === 0;
-    // A newcomer asks an anchor every other time. The writers look for one another: one that was away at the end of an
-    // epoch may know none of the present ones.
-    const isForAnchor = isNew ? this.#count % 2 === 0 : hasRecords && this.#host.isAnchor();
+    assert(this.#confirmed.size <= this.view.size, "only known hosts count as confirmed");
+    assert(this.#failures.size <= this.view.size, "only known hosts have failures");
+    const hasRecords = isNewcomer || this.#count % recordsEvery === 0;
+    // A newcomer contacts an anchor every other time. Writers also contact one another: one that was offline at the end
+    // of an epoch may know none of the current ones.
+    const isForAnchor = isNewcomer ? this.#count % 2 === 0 : hasRecords && this.#host.isAnchor();
     const neighbour = this.#partner(isForAnchor);
-    assert(neighbour?.key !== this.#host.key, "no host meets itself");
+    assert(neighbour?.key !== this.#host.key, "no host gossips with itself");
     this.#count++;
     return neighbour && { ...neighbour, message: this.#message(own, hasRecords) };
   }
@@ -164,7 +165,7 @@ export class Gossip {
   #partner(isForAnchor: boolean): Pick<Encounter, "url" | "key"> | undefined {
     const anchors = this.#host.anchors();
     const neighbour = isForAnchor ? undefined : this.view.pick();
-    // Anchors take turns, so that all of them soon know a newcomer.
+    // Anchors are chosen round-robin, so that all of them soon know a newcomer.
     if (neighbour === undefined) return anchors[this.#nextAnchor++ % anchors.length];
     const { url, key } = neighbour;
     return { url, key };
@@ -180,66 +181,66 @@ export class Gossip {
     });
   }
 
-  /** Answers another host. Faults: MALFORMED_*, BAD_SIGNATURE. */
+  /** Returns the response to another host's exchange. Faults: MALFORMED_*, BAD_SIGNATURE. */
   asked(message: Uint8Array, nowMs: number): Result<Uint8Array> {
     const exchange = readExchange(message);
     if (!exchange.ok) return exchange;
     const { from, progress, records } = exchange.value;
     // Built before the request is processed, so that it does not echo the sender's own records.
-    const answer = this.#message(this.#own(), records !== null);
-    const learnt = this.#learn(exchange.value, nowMs);
-    if (!learnt.ok) return learnt;
+    const response = this.#message(this.#ownRecord(), records !== null);
+    const stored = this.#storeRecords(exchange.value, nowMs);
+    if (!stored.ok) return stored;
     // The sender is not authenticated. Its claim counts only for the address that the named host signed.
     const anchor = this.#host.anchors().find(({ key }) => key === from);
     const sender = anchor ?? (from === null ? undefined : this.view.get(from));
     if (sender !== undefined) this.#host.heard(sender.url, progress);
-    return { ok: true, value: answer };
+    return { ok: true, value: response };
   }
 
-  /** Takes the answer to an exchange; `undefined` if there was none. */
-  answered({ url, key }: Encounter, answer: Uint8Array | undefined, nowMs: number): void {
-    const exchange = answer === undefined ? undefined : readExchange(answer);
+  /** Processes the response to an exchange; `undefined` if there was none. */
+  answered({ url, key }: Encounter, response: Uint8Array | undefined, nowMs: number): void {
+    const exchange = response === undefined ? undefined : readExchange(response);
     const nowS = Math.floor(nowMs / 1000);
-    if (exchange === undefined) return this.#onSilence(key, nowS);
-    // Another host answers at this URL than the one that signed for it, or it passes on forged records.
-    const isFalse = !exchange.ok || exchange.value.from !== key;
-    if (isFalse || !this.#learn(exchange.value, nowMs).ok) {
+    if (exchange === undefined) return this.#onFailure(key, nowS);
+    // The URL belongs to a host other than the one that signed for it, or the host forwards forged records.
+    const isInvalid = !exchange.ok || exchange.value.from !== key;
+    if (isInvalid || !this.#storeRecords(exchange.value, nowMs).ok) {
       return this.#drop(key, nowS);
     }
-    this.#silent.delete(key);
-    this.#met.add(key);
+    this.#failures.delete(key);
+    this.#confirmed.add(key);
     this.#host.heard(url, exchange.value.progress);
   }
 
-  #onSilence(key: PublicKey, nowS: number): void {
-    const times = (this.#silent.get(key) ?? 0) + 1;
-    this.#silent.set(key, times);
-    assert(times <= silentMax, "a silent neighbour is dropped in time");
-    if (times < silentMax) return;
+  #onFailure(key: PublicKey, nowS: number): void {
+    const failures = (this.#failures.get(key) ?? 0) + 1;
+    this.#failures.set(key, failures);
+    assert(failures <= failuresMax, "an unresponsive neighbour is dropped in time");
+    if (failures < failuresMax) return;
     this.#drop(key, nowS);
   }
 
   #drop(key: PublicKey, nowS: number): void {
-    this.#silent.delete(key);
+    this.#failures.delete(key);
     this.view.drop(key, nowS);
   }
 
-  /** Takes the mirror records of an exchange. Faults: MALFORMED_*, BAD_SIGNATURE. */
-  #learn({ records }: Exchange, nowMs: number): Result<void> {
+  /** Verifies and stores the mirror records of an exchange. Faults: MALFORMED_*, BAD_SIGNATURE. */
+  #storeRecords({ records }: Exchange, nowMs: number): Result<void> {
     const nowS = Math.floor(nowMs / 1000);
     const { group, verifier, roll } = this.#host;
     const anchors = this.#host.anchors();
-    // Writers are no neighbours: all hosts know them, so they would be in every view and have to serve everybody.
+    // Writers are not neighbours: all hosts know them, so they would be in every view and have to serve every host.
     const isNeighbour = (record: MirrorRecord): boolean =>
       !anchors.some(({ url }) => url === record.url) && this.view.isNews(record, nowS);
-    const isNews = (record: MirrorRecord): boolean =>
+    const isFresh = (record: MirrorRecord): boolean =>
       this.#host.mayAsk(record.url) && (isNeighbour(record) || roll?.isNews(record, nowS) === true);
     for (const wire of records ?? []) {
-      const read = readRecord(wire, { group, verifier, isNews });
-      if (!read.ok && read.error.code !== "OLD_RECORD") return read;
-      if (!read.ok) continue;
-      if (isNeighbour(read.value)) this.view.offer(read.value, nowS);
-      roll?.hear(read.value, nowS);
+      const verified = readRecord(wire, { group, verifier, isNews: isFresh });
+      if (!verified.ok && verified.error.code !== "OLD_RECORD") return verified;
+      if (!verified.ok) continue;
+      if (isNeighbour(verified.value)) this.view.offer(verified.value, nowS);
+      roll?.hear(verified.value, nowS);
     }
     return { ok: true, value: undefined };
   }

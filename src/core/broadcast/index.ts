@@ -1,3 +1,13 @@
+/**
+ * Dissemination: state machines that decide what to send to, or request from, which peer. They do no I/O.
+ *
+ * Among writers, for every consensus algorithm: `frame-relay.ts` (broadcast through relays), `block-synchroniser.ts`
+ * (missing records), `state-transfer.ts` (catch-up of a lagging writer) and `anti-entropy.ts`.
+ * For readers: `plumtree-broadcast.ts` chooses the sources to follow, behind `contract.ts`, which is the file to read
+ * first. `gossip.ts`, `peer-view.ts` and `mirror-record.ts` discover other hosts, and `follower-slots.ts` bounds the
+ * followers. For content: `rarest-first.ts` and `super-seeder.ts`.
+ */
+
 export { AntiEntropy } from "./anti-entropy.ts";
 export type { Ask, Broadcast, BroadcastOptions, Told } from "./contract.ts";
 export { Following } from "./following.ts";

@@ -1,34 +1,34 @@
 import { type Author, assert, type Digest, limits } from "../base/index.ts";
 import { type RelayedFrame, relayedBytesMax } from "./relay-messages.ts";
 
-interface Kept extends RelayedFrame {
-  /** Peer → how often it got the frame on request. */
+interface CachedFrame extends RelayedFrame {
+  /** Peer → how many times it got the frame on request. */
   readonly served: Map<Author, number>;
 }
 
-/** Bytes for the frames of this host, and for those of each other writer. */
-const most = { own: 32 * relayedBytesMax, other: 4 * relayedBytesMax };
-/** How often a peer gets a frame on request: the first answer may be lost with its link. */
+/** Byte budgets for the frames of this host, and for those of each other writer. */
+const bytesMax = { own: 32 * relayedBytesMax, other: 4 * relayedBytesMax };
+/** How many times a peer gets a frame on request. The first response may be lost with its link. */
 const servedMax = 2;
 
-/** Digests of a writer's frames that are remembered longer than the frames: none comes a second time. */
+/** Digests remembered per writer. They outlive the frames, so that no frame is delivered twice. */
 const knownMax = 4096;
 
-interface OfWriter {
+interface WriterFrames {
   /** By digest, oldest first. */
-  readonly frames: Map<Digest, Kept>;
+  readonly frames: Map<Digest, CachedFrame>;
   readonly known: Set<Digest>;
   bytes: number;
 }
 
-/** The latest frames that were passed on here, for writers that did not get them. */
+/** Caches the latest relayed frames, for writers that did not receive them. */
 export class KeptFrames {
   readonly #self: Author;
   /**
-   * Writer → its frames. Bound: one per writer, each with 2 MiB of frames, 17 MiB for this one, and `knownMax` (4096)
-   * digests; the oldest are dropped.
+   * Writer → its frames. Bound: 2 MiB of frames per writer, 17 MiB for this host, and `knownMax` (4096) digests each;
+   * the oldest are evicted.
    */
-  readonly #of = new Map<Author, OfWriter>();
+  readonly #byWriter = new Map<Author, WriterFrames>();
 
   constructor(self: Author) {
     this.#self = self;
@@ -36,51 +36,55 @@ export class KeptFrames {
 
   get bounds(): { readonly size: number; readonly most: number } {
     let size = 0;
-    for (const { bytes } of this.#of.values()) size += bytes;
-    return { size, most: most.own + this.#of.size * most.other };
+    for (const { bytes } of this.#byWriter.values()) size += bytes;
+    return { size, most: bytesMax.own + this.#byWriter.size * bytesMax.other };
   }
 
-  /** Whether a frame of a writer was here before. */
+  /** Whether this frame of a writer was seen before. */
   has(from: Author, digest: Digest): boolean {
-    return this.#of.get(from)?.known.has(digest) === true;
+    return this.#byWriter.get(from)?.known.has(digest) === true;
   }
 
-  /** Keeps a frame. Older ones of the same writer make room. */
+  /** Caches a frame, and evicts older ones of the same writer if its budget is exceeded. */
   keep(digest: Digest, relayed: RelayedFrame): void {
     const { from, frame } = relayed;
-    assert(frame.length <= relayedBytesMax, "a relayed frame fits the share of its writer");
-    const of: OfWriter = this.#of.get(from) ?? { frames: new Map(), known: new Set(), bytes: 0 };
-    this.#of.set(from, of);
-    if (of.known.has(digest)) return;
-    of.known.add(digest);
-    for (const oldest of of.known) if (of.known.size > knownMax) of.known.delete(oldest);
-    of.frames.set(digest, { ...relayed, frame: alone(frame), served: new Map() });
-    of.bytes += costOf(frame);
-    for (const [oldest, kept] of of.frames) {
-      if (of.bytes <= (from === this.#self ? most.own : most.other)) return;
-      of.frames.delete(oldest);
-      of.bytes -= costOf(kept.frame);
+    assert(frame.length <= relayedBytesMax, "a relayed frame fits the budget of its writer");
+    const cache: WriterFrames = this.#byWriter.get(from) ?? {
+      frames: new Map(),
+      known: new Set(),
+      bytes: 0,
+    };
+    this.#byWriter.set(from, cache);
+    if (cache.known.has(digest)) return;
+    cache.known.add(digest);
+    for (const oldest of cache.known) if (cache.known.size > knownMax) cache.known.delete(oldest);
+    cache.frames.set(digest, { ...relayed, frame: alone(frame), served: new Map() });
+    cache.bytes += chargedBytes(frame);
+    for (const [oldest, cached] of cache.frames) {
+      if (cache.bytes <= (from === this.#self ? bytesMax.own : bytesMax.other)) return;
+      cache.frames.delete(oldest);
+      cache.bytes -= chargedBytes(cached.frame);
     }
   }
 
-  /** Returns the frames with this digest that `peer` did not get often enough, and counts that it gets them now. */
-  serve(digest: Digest, peer: Author): readonly Kept[] {
-    const found: Kept[] = [];
-    for (const { frames } of this.#of.values()) {
-      const kept = frames.get(digest);
-      const served = kept?.served.get(peer) ?? 0;
-      if (kept === undefined || served >= servedMax) continue;
-      kept.served.set(peer, served + 1);
-      found.push(kept);
+  /** Returns the frames with this digest that `peer` may still request, and counts them as served. */
+  serve(digest: Digest, peer: Author): readonly CachedFrame[] {
+    const matches: CachedFrame[] = [];
+    for (const { frames } of this.#byWriter.values()) {
+      const cached = frames.get(digest);
+      const served = cached?.served.get(peer) ?? 0;
+      if (cached === undefined || served >= servedMax) continue;
+      cached.served.set(peer, served + 1);
+      matches.push(cached);
     }
-    return found;
+    return matches;
   }
 }
 
-/** A frame in memory of its own: whoever keeps a part of a larger buffer keeps all of that. */
+/** Returns the frame in a buffer of its own, because a retained view would pin the whole underlying buffer. */
 export function alone(frame: Uint8Array): Uint8Array {
   return frame.length === frame.buffer.byteLength ? frame : new Uint8Array(frame);
 }
 
-/** What a frame takes up, bytes. */
-const costOf = (frame: Uint8Array): number => frame.length + limits.frameOverheadBytes;
+/** What a frame is charged against the budget, in bytes. */
+const chargedBytes = (frame: Uint8Array): number => frame.length + limits.frameOverheadBytes;

@@ -33,16 +33,16 @@ export interface MirrorRecord {
   readonly height: number;
   /** The lowest height whose content it keeps. */
   readonly from: number;
-  /** Bytes that it has left for trees that too few other mirrors hold. */
+  /** Spare capacity for under-replicated trees, in bytes. */
   readonly room: number;
-  /** Number of hosts that may follow it at a time. */
+  /** Number of follower slots: hosts that may follow it at a time. */
   readonly places: number;
   readonly labels: Labels;
   /** When it was signed, POSIX seconds. */
   readonly madeS: number;
 }
 
-/** A record signed by its host, with the encoding in which others pass it on. */
+/** A record signed by its host, with the encoding in which others forward it. */
 export interface SignedRecord extends MirrorRecord {
   readonly wire: Uint8Array;
 }
@@ -53,18 +53,16 @@ const patternsShape = list(
 );
 
 const recordShape: Shape<MirrorRecord & { readonly signature: Uint8Array }> = (value, what) => {
-  const [key, url, trees, height, from, room, places, labels, madeS, signature] = fields(10)(
-    value,
-    what,
-  );
+  const [key, url, trees, height, from, spareBytes, followerSlots, labels, madeS, signature] =
+    fields(10)(value, what);
   return {
     key: publicKey(key, `${what}.key`),
     url: text(limits.hostAddressMax)(url, `${what}.url`),
     trees: patternsShape(trees, `${what}.trees`),
     height: natural()(height, `${what}.height`),
     from: natural()(from, `${what}.from`),
-    room: natural()(room, `${what}.room`),
-    places: natural()(places, `${what}.places`),
+    room: natural()(spareBytes, `${what}.room`),
+    places: natural()(followerSlots, `${what}.places`),
     labels: labelsShape(labels, `${what}.labels`),
     madeS: natural()(madeS, `${what}.madeS`),
     signature: exactBytes(64)(signature, `${what}.signature`),
@@ -72,9 +70,19 @@ const recordShape: Shape<MirrorRecord & { readonly signature: Uint8Array }> = (v
 };
 
 function recordValues(record: MirrorRecord): readonly Value[] {
-  const { key, url, trees, height, from, room, places, labels, madeS } = record;
-  const held = [[...trees], height, from, room];
-  return [fromHex(key), url, ...held, places, labelsValue(labels), madeS];
+  const {
+    key,
+    url,
+    trees,
+    height,
+    from,
+    room: spareBytes,
+    places: followerSlots,
+    labels,
+    madeS,
+  } = record;
+  const mirrored = [[...trees], height, from, spareBytes];
+  return [fromHex(key), url, ...mirrored, followerSlots, labelsValue(labels), madeS];
 }
 
 /** The signature covers the network, which the encoding omits. So a record for another network does not verify. */
@@ -86,10 +94,10 @@ function signedBytes(group: Digest, record: MirrorRecord): Uint8Array {
 /** Signs and encodes a host's record for the network `group`. `signer` has the node key. */
 export function signRecord(
   group: Digest,
-  about: Omit<MirrorRecord, "key">,
+  content: Omit<MirrorRecord, "key">,
   signer: Signer,
 ): SignedRecord {
-  const record = { ...about, key: signer.publicKey };
+  const record = { ...content, key: signer.publicKey };
   const signature = signer.sign(signedBytes(group, record));
   assert(signature.length === 64, "peers can read the signature");
   assert(
@@ -110,12 +118,13 @@ export interface RecordReader {
 /** Decodes and verifies {@link signRecord}. Faults: MALFORMED_*, NOT_CANONICAL, OLD_RECORD, BAD_SIGNATURE. */
 export function readRecord(
   wire: Uint8Array,
-  { group, verifier, isNews = () => true }: RecordReader,
+  { group, verifier, isNews: isFresh = () => true }: RecordReader,
 ): Result<SignedRecord> {
   const decoded = read(wire, recordShape, "record");
   if (!decoded.ok) return decoded;
   const { signature, ...record } = decoded.value;
-  if (!isNews(record)) return fail("OLD_RECORD", `nothing new of ${record.url}`);
+  if (!isFresh(record))
+    return fail("OLD_RECORD", `the record of ${record.url} is not newer than the known one`);
   return verifier.verify(record.key, signedBytes(group, record), signature)
     ? { ok: true, value: { ...record, wire } }
     : fail("BAD_SIGNATURE", `the record of ${record.url} is not signed by its host`);
@@ -124,8 +133,8 @@ export function readRecord(
 assert(limits.mirrorClockSlackS < limits.mirrorRecordS, "a slow clock signs valid records");
 
 /**
- * When a host's next record counts as made: later than its last one, also if both are of the same second, unless the
- * clock was wrong then.
+ * Returns the timestamp for a host's next record. It is later than that of the last record, even within the same
+ * second, unless the last one was signed with a wrong clock.
  */
 export function nextMadeS(last: Pick<MirrorRecord, "madeS"> | undefined, nowS: number): number {
   const next = (last?.madeS ?? 0) + 1;

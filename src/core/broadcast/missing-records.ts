@@ -1,33 +1,33 @@
 import { type Author, assert, limits, type Prng } from "../base/index.ts";
 import { Fetcher, type RetryMs } from "./fetcher.ts";
 
-/** Least time until the next look at missing records, milliseconds. */
-const leastWaitMs = 20;
+/** Minimum time until the next check for missing records, milliseconds. */
+const minWaitMs = 20;
 
-/** Answers that a peer may owe at a time. It need not answer older questions any more. */
-const owedMax = 64;
+/** Limit on the outstanding requests to one peer. Older requests are forgotten. */
+const outstandingMax = 64;
 
 /**
- * Requests the records that a consensus algorithm lacks: first from the peer that named them, then from others. An
- * algorithm names them in its own way (`Name`).
+ * The block synchroniser: requests the records that a consensus algorithm lacks, first from the peer that referenced
+ * them, then from others. `Name` is the algorithm's identifier for a record.
  */
 export class MissingRecords<Name> {
   readonly #fetcher: Fetcher;
   readonly #keyOf: (name: Name) => string;
   readonly #graceMs: (name: Name) => number;
   /**
-   * Missing record → the last peer that named it. Bound: the missing records; all others are removed in the same step.
+   * Missing record → the last peer that referenced it. Bound: the missing records; {@link requests} removes all others.
    */
-  readonly #namedBy = new Map<string, Author>();
-  /** Peer → answers that it owes to requests made to it alone. Bound: one number per writer, up to `owedMax` (64). */
-  readonly #owed = new Map<Author, number>();
-  /** Questions that were broadcast. Each peer may answer each of them once. */
-  #askedOfAll = 0;
-  /** Peer → how many of these it has answered, or may not answer any more. Bound: one number per writer. */
-  readonly #answeredOfAll = new Map<Author, number>();
-  #isNews = false;
+  readonly #referrers = new Map<string, Author>();
+  /** Peer → its outstanding direct requests. Bound: one counter per writer, up to `outstandingMax` (64). */
+  readonly #outstanding = new Map<Author, number>();
+  /** Number of requests that were broadcast. Each peer may respond to each of them once. */
+  #broadcastRequests = 0;
+  /** Peer → how many broadcast requests it has responded to, or that have expired. Bound: one counter per writer. */
+  readonly #broadcastResponses = new Map<Author, number>();
+  #isDirty = false;
 
-  /** `keyOf` returns a text that no other name has, `graceMs` the time until a missing record is requested. */
+  /** `keyOf` returns a unique key for a name, and `graceMs` the time until a missing record is requested. */
   constructor(
     random: Prng,
     keyOf: (name: Name) => string,
@@ -41,25 +41,25 @@ export class MissingRecords<Name> {
     this.#graceMs = graceMs;
   }
 
-  /** Number of records for which it is known which peer named them. */
+  /** Number of missing records whose referrer is known. */
   get size(): number {
-    return this.#namedBy.size;
+    return this.#referrers.size;
   }
 
   /** Whether {@link requests} has anything to do: other records may be missing, or a retry is due. */
   isDue(nowMs: number): boolean {
-    return this.#isNews || (this.#fetcher.nextAtMs ?? Number.POSITIVE_INFINITY) <= nowMs;
+    return this.#isDirty || (this.#fetcher.nextAtMs ?? Number.POSITIVE_INFINITY) <= nowMs;
   }
 
-  /** Makes {@link requests} due, since records may be missing that no peer named. */
+  /** Makes {@link requests} due, since records may be missing that no peer referenced. */
   lookAgain(): void {
-    this.#isNews = true;
+    this.#isDirty = true;
   }
 
-  /** Notes that `by` named missing records. */
-  named(names: readonly Name[], by: Author): void {
-    this.#isNews = true;
-    for (const name of names) this.#namedBy.set(this.#keyOf(name), by);
+  /** Records that `peer` referenced missing records. */
+  named(names: readonly Name[], peer: Author): void {
+    this.#isDirty = true;
+    for (const name of names) this.#referrers.set(this.#keyOf(name), peer);
   }
 
   /** Returns the requests that are due for `missing`: all missing records, the most urgent ones first. */
@@ -68,60 +68,65 @@ export class MissingRecords<Name> {
     reachable: ReadonlySet<Author>,
     nowMs: number,
   ): readonly { readonly peer: Author; readonly names: readonly Name[] }[] {
-    this.#isNews = false;
+    this.#isDirty = false;
     if (missing.length === 0) {
-      this.#namedBy.clear();
+      this.#referrers.clear();
       this.#fetcher.requests([], reachable, nowMs);
       return [];
     }
     const names = new Map(missing.map((name) => [this.#keyOf(name), name]));
-    for (const key of this.#namedBy.keys()) if (!names.has(key)) this.#namedBy.delete(key);
-    assert(this.#namedBy.size <= names.size, "only missing records have a source");
-    const wanted = [...names].map(([key, name], rank) => ({
-      ...{ key, rank, hint: this.#namedBy.get(key) },
+    for (const key of this.#referrers.keys()) if (!names.has(key)) this.#referrers.delete(key);
+    assert(this.#referrers.size <= names.size, "only missing records have a source");
+    const items = [...names].map(([key, name], rank) => ({
+      key,
+      rank,
+      hint: this.#referrers.get(key),
       graceMs: () => this.#graceMs(name),
     }));
-    const requests = this.#fetcher.requests(wanted, reachable, nowMs);
+    const requests = this.#fetcher.requests(items, reachable, nowMs);
     assert(
       requests.every(({ keys }) => keys.length <= limits.fetchRefsMax),
       "a request fits a message",
     );
     assert(requests.length <= reachable.size, "a peer gets one request at a time");
     for (const { peer } of requests)
-      this.#owed.set(peer, Math.min((this.#owed.get(peer) ?? 0) + 1, owedMax));
+      this.#outstanding.set(peer, Math.min((this.#outstanding.get(peer) ?? 0) + 1, outstandingMax));
     return requests.map(({ peer, keys }) => ({
       peer,
       names: keys.flatMap((key) => names.get(key) ?? []),
     }));
   }
 
-  /** Notes that a question was broadcast to all peers. */
+  /** Records that a request was broadcast to all peers. */
   askedAll(): void {
-    this.#askedOfAll++;
+    this.#broadcastRequests++;
   }
 
-  /** Forgets what a peer owes, because its link is gone. */
+  /** Forgets the outstanding requests to a peer, because its link is down. */
   forget(peer: Author): void {
-    this.#owed.delete(peer);
-    this.#answeredOfAll.set(peer, this.#askedOfAll);
+    this.#outstanding.delete(peer);
+    this.#broadcastResponses.set(peer, this.#broadcastRequests);
   }
 
-  /** Whether `peer` owes an answer. If so, one is settled. */
+  /** Records a response. Returns whether a request to `peer` was outstanding. */
   takeOwed(peer: Author): boolean {
-    const owed = this.#owed.get(peer) ?? 0;
-    assert(owed <= owedMax, "the answers that a peer owes are bounded");
-    if (owed > 0) this.#owed.set(peer, owed - 1);
-    if (owed > 0) return true;
-    const answered = Math.max(this.#answeredOfAll.get(peer) ?? 0, this.#askedOfAll - owedMax);
-    assert(answered <= this.#askedOfAll, "no peer answers more than was asked");
-    if (answered >= this.#askedOfAll) return false;
-    this.#answeredOfAll.set(peer, answered + 1);
+    const outstanding = this.#outstanding.get(peer) ?? 0;
+    assert(outstanding <= outstandingMax, "the outstanding requests to a peer are bounded");
+    if (outstanding > 0) this.#outstanding.set(peer, outstanding - 1);
+    if (outstanding > 0) return true;
+    const responses = Math.max(
+      this.#broadcastResponses.get(peer) ?? 0,
+      this.#broadcastRequests - outstandingMax,
+    );
+    assert(responses <= this.#broadcastRequests, "no peer has more responses than requests");
+    if (responses >= this.#broadcastRequests) return false;
+    this.#broadcastResponses.set(peer, responses + 1);
     return true;
   }
 
   /** When to call {@link requests} again; `undefined` if nothing is missing. */
   wakeAtMs(nowMs: number): number | undefined {
-    const at = this.#fetcher.nextAtMs;
-    return at === undefined ? undefined : Math.max(at, nowMs + leastWaitMs);
+    const dueMs = this.#fetcher.nextAtMs;
+    return dueMs === undefined ? undefined : Math.max(dueMs, nowMs + minWaitMs);
   }
 }

@@ -1,56 +1,56 @@
 import { assert } from "../base/index.ts";
 
-/** Time for which a follower keeps its place after its last request, milliseconds. */
-const keptMs = 30_000;
+/** Time for which a follower keeps its slot after its last request, milliseconds. */
+const holdMs = 30_000;
 
-interface Place {
+interface Slot {
   readonly origin: string;
   untilMs: number;
 }
 
 /**
- * The bounded places for followers of a host. A follower keeps its place as long as it follows. If all are taken, a
- * newcomer from an origin with few followers replaces one from the most crowded origin. So many names from one address
- * cannot keep others away.
+ * The bounded follower slots of a host. A follower keeps its slot as long as it follows. If all are taken, a newcomer
+ * from an origin with few followers replaces one from the most crowded origin. So many identities at one address cannot
+ * lock others out.
  */
 export class Places {
-  readonly #most: number;
-  /** Bound: `[mirror] places`; a follower that stops loses its place after 30 s. */
-  readonly #taken = new Map<string, Place>();
+  readonly #capacity: number;
+  /** Bound: `[mirror] places`; a follower that stops loses its slot after 30 s. */
+  readonly #slots = new Map<string, Slot>();
 
-  constructor(most: number) {
-    this.#most = most;
+  constructor(capacity: number) {
+    this.#capacity = capacity;
   }
 
-  /** Number of taken places. */
+  /** Number of occupied slots. */
   get taken(): number {
-    return this.#taken.size;
+    return this.#slots.size;
   }
 
-  /** Number of all places. */
+  /** Number of all slots. */
   get capacity(): number {
-    return this.#most;
+    return this.#capacity;
   }
 
-  /** Renews the place of follower `name`, or gives it one. Returns false if there is none for its origin. */
+  /** Renews the slot of follower `name`, or assigns it one. Returns false if none is available for its origin. */
   take(name: string, origin: string, nowMs: number): boolean {
-    const place = this.#taken.get(name);
-    if (place === undefined && !this.#hasRoom(origin, nowMs)) return false;
-    this.#taken.set(name, { origin, untilMs: nowMs + keptMs });
-    assert(this.#taken.size <= this.#most, "no more places are taken than there are");
+    const slot = this.#slots.get(name);
+    if (slot === undefined && !this.#freeSlot(origin, nowMs)) return false;
+    this.#slots.set(name, { origin, untilMs: nowMs + holdMs });
+    assert(this.#slots.size <= this.#capacity, "the occupied slots are within the capacity");
     return true;
   }
 
-  /** Whether a newcomer can have a place. Frees one if it can. */
-  #hasRoom(origin: string, nowMs: number): boolean {
-    if (this.#taken.size < this.#most) return true;
-    for (const [name, { untilMs }] of this.#taken) if (untilMs < nowMs) this.#taken.delete(name);
-    if (this.#taken.size < this.#most) return true;
+  /** Frees a slot for a newcomer if necessary and possible. Returns whether one is free. */
+  #freeSlot(origin: string, nowMs: number): boolean {
+    if (this.#slots.size < this.#capacity) return true;
+    for (const [name, { untilMs }] of this.#slots) if (untilMs < nowMs) this.#slots.delete(name);
+    if (this.#slots.size < this.#capacity) return true;
     const byOrigin = new Map<string, string[]>();
-    for (const [name, { origin: from }] of this.#taken)
-      byOrigin.set(from, [...(byOrigin.get(from) ?? []), name]);
-    const [crowd = []] = [...byOrigin.values()].sort((a, b) => b.length - a.length);
-    const own = byOrigin.get(origin)?.length ?? 0;
-    return crowd.length > own + 1 && this.#taken.delete(crowd[0] ?? "");
+    for (const [name, { origin: followerOrigin }] of this.#slots)
+      byOrigin.set(followerOrigin, [...(byOrigin.get(followerOrigin) ?? []), name]);
+    const [mostCrowded = []] = [...byOrigin.values()].sort((a, b) => b.length - a.length);
+    const sameOrigin = byOrigin.get(origin)?.length ?? 0;
+    return mostCrowded.length > sameOrigin + 1 && this.#slots.delete(mostCrowded[0] ?? "");
   }
 }

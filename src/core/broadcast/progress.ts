@@ -6,7 +6,7 @@ export interface Progress {
   readonly epoch: number;
   /** Index of its last commit. */
   readonly commit: number;
-  /** Size of its newest certified checkpoint, in leaves of the log. */
+  /** Size of its newest certified checkpoint, in leaves of the transparency log. */
   readonly size: number;
   /** Lease of that checkpoint, POSIX seconds. */
   readonly leaseS: number;
@@ -15,10 +15,12 @@ export interface Progress {
 /** Progress of a host that has nothing yet. */
 export const noProgress: Progress = { epoch: 0, commit: 0, size: 0, leaseS: 0 };
 
-/** Whether a host at `one` has anything that a host at `other` lacks. */
-export function isAhead(one: Progress, other: Progress): boolean {
-  if (one.epoch !== other.epoch) return one.epoch > other.epoch;
-  return one.commit > other.commit || one.size > other.size || one.leaseS > other.leaseS;
+/** Whether a host at `progress` has anything that a host at `other` lacks. */
+export function isAhead(progress: Progress, other: Progress): boolean {
+  if (progress.epoch !== other.epoch) return progress.epoch > other.epoch;
+  return (
+    progress.commit > other.commit || progress.size > other.size || progress.leaseS > other.leaseS
+  );
 }
 
 export function progressValue({ epoch, commit, size, leaseS }: Progress): Value {

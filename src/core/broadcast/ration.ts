@@ -1,13 +1,14 @@
 import { assert, type Prng } from "../base/index.ts";
 
-/** Askers whose offers are remembered. The one that asked longest ago is forgotten, and gets new offers. */
-const askersMax = 1024;
-/** Origins whose offers are counted. The one that asked longest ago is forgotten. */
+/** Requesters whose offers are remembered. The least recent one is evicted, and then gets new offers. */
+const requestersMax = 1024;
+/** Origins whose offers are counted. The least recent one is evicted. */
 const originsMax = 64;
 
 /**
- * Rations the pieces that a host offers while many others want all of them. It offers each piece to few askers, and
- * different pieces to each. They get the rest from one another, so the host's upload does not grow with their number.
+ * Super-seeding: limits the pieces that a host offers while many others want all of them. It offers each piece to few
+ * requesters, and different pieces to each. They get the rest from one another, so the host's upload does not grow with
+ * their number.
  */
 export class Ration {
   readonly #copies: number;
@@ -15,27 +16,21 @@ export class Ration {
   readonly #sizes: readonly number[];
   readonly #bytesAtOnce: number;
   readonly #random: Prng;
-  /** Piece → number of askers it was offered to. */
-  readonly #given: Uint8Array;
-  /**
-   * Asker → pieces offered to it. Bound: `askersMax` (1024), each with the pieces of one update; the least recent asker
-   * is dropped.
-   */
+  /** Piece → number of requesters it was offered to. */
+  readonly #offerCounts: Uint8Array;
+  /** Requester → pieces offered to it. Bound: `requestersMax` (1024), each with the pieces of one update. */
   readonly #offers = new Map<string, Set<number>>();
-  /**
-   * Origin → piece → number of askers there that it was offered to. Bound: `originsMax` (64); the least recent asker is
-   * dropped.
-   */
+  /** Origin → piece → number of requesters at that origin it was offered to. Bound: `originsMax` (64). */
   readonly #origins = new Map<string, Uint8Array>();
   #sinceMs: number | undefined;
 
   /**
-   * Offers each piece, of these `sizes` in bytes, to `copies` askers at first. One more may have it after `moreMs`
-   * milliseconds, another one after twice as long, and so on, since the first ones may not share it.
+   * `sizes` are those of the pieces, in bytes. Each piece is offered to `copies` requesters at first. One more may have
+   * it after `moreMs` milliseconds, another one after twice as long, and so on, since the first ones may not share it.
    */
   constructor(
     sizes: readonly number[],
-    by: {
+    options: {
       readonly copies: number;
       readonly moreMs: number;
       /** An offer ends with the piece that reaches so many new bytes. */
@@ -43,69 +38,69 @@ export class Ration {
       readonly random: Prng;
     },
   ) {
-    const { copies, moreMs, bytesAtOnce, random } = by;
+    const { copies, moreMs, bytesAtOnce, random } = options;
     assert(copies > 0 && moreMs > 0, "every piece is offered, and later to more");
     this.#sizes = sizes;
     this.#bytesAtOnce = bytesAtOnce;
     this.#copies = copies;
     this.#moreMs = moreMs;
     this.#random = random;
-    this.#given = new Uint8Array(sizes.length);
+    this.#offerCounts = new Uint8Array(sizes.length);
   }
 
   /**
-   * Returns the pieces offered to `asker`: earlier offers, and new ones for which `isHere` (stored here and wanted)
-   * holds.
+   * Returns the pieces offered to `requester`: earlier offers, and new ones for which `isAvailable` holds (the piece is
+   * stored locally, and the requester wants it).
    */
   offer(
-    { asker, origin }: { readonly asker: string; readonly origin: string },
-    isHere: (piece: number) => boolean,
+    { asker: requester, origin }: { readonly asker: string; readonly origin: string },
+    isAvailable: (piece: number) => boolean,
     nowMs: number,
   ): ReadonlySet<number> {
-    const offered = this.#offeredTo(asker);
+    const offered = this.#offeredTo(requester);
     this.#sinceMs ??= nowMs;
     // Wall clocks go backwards.
     const ageMs = Math.max(0, nowMs - this.#sinceMs);
-    const most = Math.min(255, this.#copies + Math.floor(Math.log2(1 + ageMs / this.#moreMs)));
-    const count = this.#given.length;
-    const there = this.#takenAt(origin);
-    let left = this.#bytesAtOnce;
-    const from = this.#random.below(count);
-    for (let i = 0; i < count && left > 0; i++) {
-      const piece = (from + i) % count;
-      const [given, taken] = [this.#given[piece] ?? 0, there[piece] ?? 0];
-      assert(taken <= given, "an origin has no more copies than were given");
-      // One origin gets at most half of the copies, however many names it uses.
-      const isLeft = given < most && taken < Math.ceil(most / 2);
-      if (!isLeft || offered.has(piece) || !isHere(piece)) continue;
-      there[piece] = taken + 1;
-      this.#given[piece] = given + 1;
+    const copiesMax = Math.min(255, this.#copies + Math.floor(Math.log2(1 + ageMs / this.#moreMs)));
+    const count = this.#offerCounts.length;
+    const originCounts = this.#countsAt(origin);
+    let bytesLeft = this.#bytesAtOnce;
+    const start = this.#random.below(count);
+    for (let i = 0; i < count && bytesLeft > 0; i++) {
+      const piece = (start + i) % count;
+      const [total, atOrigin] = [this.#offerCounts[piece] ?? 0, originCounts[piece] ?? 0];
+      assert(atOrigin <= total, "an origin has no more copies than were given");
+      // One origin gets at most half of the copies, however many identities it uses.
+      const isWithinLimit = total < copiesMax && atOrigin < Math.ceil(copiesMax / 2);
+      if (!isWithinLimit || offered.has(piece) || !isAvailable(piece)) continue;
+      originCounts[piece] = atOrigin + 1;
+      this.#offerCounts[piece] = total + 1;
       offered.add(piece);
-      left -= this.#sizes[piece] ?? 0;
+      bytesLeft -= this.#sizes[piece] ?? 0;
     }
     assert(offered.size <= count, "only existing pieces are offered");
-    assert(this.#offers.size <= askersMax, "the remembered askers are bounded");
+    assert(this.#offers.size <= requestersMax, "the remembered requesters are bounded");
     assert(this.#origins.size <= originsMax, "the remembered origins are bounded");
     return offered;
   }
 
-  /** Returns the offers to an asker, as the one that asked last. */
-  #offeredTo(asker: string): Set<number> {
-    const offered = this.#offers.get(asker) ?? new Set<number>();
-    this.#offers.delete(asker);
-    this.#offers.set(asker, offered);
+  /** Returns the offers to a requester, and marks it as the most recent one. */
+  #offeredTo(requester: string): Set<number> {
+    const offered = this.#offers.get(requester) ?? new Set<number>();
+    this.#offers.delete(requester);
+    this.#offers.set(requester, offered);
     for (const oldest of this.#offers.keys())
-      if (this.#offers.size > askersMax) this.#offers.delete(oldest);
+      if (this.#offers.size > requestersMax) this.#offers.delete(oldest);
     return offered;
   }
 
-  /** Returns the counts of an origin, as the one that asked last. */
-  #takenAt(origin: string): Uint8Array {
-    const taken = this.#origins.get(origin) ?? new Uint8Array(this.#given.length);
+  /** Returns the counts of an origin, and marks it as the most recent one. */
+  #countsAt(origin: string): Uint8Array {
+    const counts = this.#origins.get(origin) ?? new Uint8Array(this.#offerCounts.length);
     this.#origins.delete(origin);
-    this.#origins.set(origin, taken);
+    this.#origins.set(origin, counts);
     for (const oldest of this.#origins.keys())
       if (this.#origins.size > originsMax) this.#origins.delete(oldest);
-    return taken;
+    return counts;
   }
 }

@@ -19,28 +19,28 @@ import {
   type Shape,
 } from "../codec/index.ts";
 
-/** A frame that a writer says to all others, on its way through some of them. */
+/** A frame that a writer broadcasts, in transit through relays. */
 export interface RelayedFrame {
   readonly from: Author;
   readonly frame: Uint8Array;
-  /** The writers to whom the recipient passes it on. */
+  /** The writers to which the recipient relays it. */
   readonly to: readonly Author[];
 }
 
-/** A message about frames that writers pass on for one another. */
+/** A message of the relay protocol between writers. */
 export type RelayMessage =
-  /** The sender takes notices, and passes frames on. */
+  /** The sender accepts notices, and relays frames. */
   | { readonly type: "relays" }
-  /** The sender said a frame with this digest to all. Another writer brings it. */
+  /** The sender broadcast a frame with this digest. Another writer will relay it. */
   | { readonly type: "notice"; readonly digest: Digest }
   | ({ readonly type: "relayed" } & RelayedFrame)
-  /** Asks for a frame that did not come. */
+  /** Requests an announced frame that did not arrive. */
   | { readonly type: "wanted"; readonly digest: Digest };
 
 /** Message types on the wire. Hosts that do not know numbers from 128 on ignore them. */
 const codes = { relays: 128, notice: 129, relayed: 130, wanted: 131 } as const;
 
-/** Longest frame that is passed on: the largest block or request. */
+/** Longest frame that is relayed: the largest block or request. */
 export const relayedBytesMax: number = limits.payloadBytesMax + 2 * limits.headerBytesMax;
 assert(relayedBytesMax < limits.frameBytesMax / 2, "a relayed frame fits a frame");
 
@@ -58,14 +58,14 @@ export function encodeRelayMessage(message: RelayMessage): Uint8Array {
   }
 }
 
-/** Whether a frame is such a message: an array whose first item is one of these numbers. */
+/** Whether a frame is a {@link RelayMessage}: an array whose first item is one of the codes. */
 export function isRelayMessage([head = 0, size, kind = 0]: Uint8Array): boolean {
   return (
     head > 0x80 && head < 0x98 && size === 0x18 && kind >= codes.relays && kind <= codes.wanted
   );
 }
 
-const writer: Shape<Author> = (value, what) =>
+const authorShape: Shape<Author> = (value, what) =>
   authorOf(natural(limits.committeeWritersMax - 1)(value, what));
 
 const messageShape: Shape<RelayMessage> = (value, what) => {
@@ -80,12 +80,12 @@ const messageShape: Shape<RelayMessage> = (value, what) => {
       return { type: "wanted", digest: digest(messageFields(2)(value, what)[1], what) };
     default: {
       require(value[0] === codes.relayed, `${what} is of a known type`);
-      const [, from, frame, others] = messageFields(4)(value, what);
-      const to = list(writer, limits.committeeWritersMax)(others, `${what}.to`);
+      const [, from, frame, recipients] = messageFields(4)(value, what);
+      const to = list(authorShape, limits.committeeWritersMax)(recipients, `${what}.to`);
       require(new Set(to).size === to.length, `${what}.to names each writer once`);
       return {
         type: "relayed",
-        from: writer(from, `${what}.from`),
+        from: authorShape(from, `${what}.from`),
         frame: bytes(relayedBytesMax)(frame, `${what}.frame`),
         to,
       };

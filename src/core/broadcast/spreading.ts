@@ -11,118 +11,118 @@ import {
 } from "./relay-messages.ts";
 
 /**
- * How the messages of a writer's consensus reach all others: each from itself, or large ones through those that chose the
- * same.
+ * How a writer's consensus messages reach all others: directly, or with large ones relayed by the writers that also
+ * chose `epidemic`.
  */
 export const spreadingWays = ["direct", "epidemic"] as const;
-/** One of {@link spreadingWays}. */
+/** One of {@link relayModes}. */
 export type SpreadingWay = (typeof spreadingWays)[number];
 
-/** One frame, and the peers that get it now. */
+/** One frame, and the peers to send it to now. */
 export interface Sending {
   readonly to: readonly Author[];
   readonly frame: Uint8Array;
 }
 
-/** What a message brought: frames that their writers say to this host, and what to send. */
+/** The result of a relay message: frames to deliver to this host, each with its origin, and frames to send. */
 export interface Heard {
   readonly frames: readonly Pick<RelayedFrame, "from" | "frame">[];
   readonly sendings: readonly Sending[];
 }
 
-/** A frame that its writer has announced, and that another one brings. */
-interface Expected {
+/** A frame that its writer has announced, and that a relay has yet to deliver. */
+interface ExpectedFrame {
   /** Requests for it so far, and when the next one is due. */
-  asked: number;
-  askAtMs: number;
+  requests: number;
+  requestAtMs: number;
 }
 
-/** Peers to which each writer passes a frame. */
-const branches = 2;
-/** With fewer peers that pass frames on, each gets them from their writer. */
-const fewestRelays = 6;
-/** A shorter frame, in bytes, costs less than the time that it takes to pass it on. */
-const worthBytes = 16_384;
-/** Time for which an announced frame may be on its way before it is requested, milliseconds. */
-const onItsWayMs = 400;
+/** Fan-out: the number of peers to which each writer relays a frame. */
+const fanOut = 2;
+/** With fewer relays than this, the writer sends its frames directly. */
+const relaysMin = 6;
+/** A shorter frame, in bytes, is sent directly: the saved bandwidth is not worth the delay of relaying. */
+const relayedBytesMin = 16_384;
+/** Time for which an announced frame may be in transit before it is requested, milliseconds. */
+const transitMs = 400;
 /** Time between two requests for it, milliseconds. */
-const againMs = 200;
-/** Requests for a frame. Then the algorithm has to notice that it lacks something. */
+const retryMs = 200;
+/** Limit on the requests for one frame. After that, the consensus algorithm has to notice what it lacks. */
 const requestsMax = 20;
-/** Announced frames of one writer that may be on their way; the oldest is given up. */
+/** Announced frames of one writer that may be in transit; the oldest is given up. */
 const expectedMax = 64;
-/** Frames kept from one peer that came before the notices of their writers, and those of one writer among them. */
-const earlyMax = { all: 8, ofOne: 2 };
-/** Time after which it is forgotten who was late, milliseconds. */
-const forgivenMs = 600_000;
+/** Limits on the frames from one peer that arrived before their notices: in total, and of one writer. */
+const earlyMax = { all: 8, perWriter: 2 };
+/** Time after which the record of late relays is cleared, milliseconds. */
+const latenessResetMs = 600_000;
 
 /**
- * Spreads the frames that writers say to all others, whatever they mean. A writer that spreads them *epidemically* sends
- * a large frame to two peers, and its digest to the others. The two pass it on to two more each, and so on (epidemic
- * broadcast trees: Leitão et al. 2007). The tree is another one for each frame. Whoever lacks a frame asks a random peer,
- * then its writer. So one writer with much to say uploads it twice, not n−1 times, and the digest from the writer itself
- * proves what others bring.
+ * Delivers the frames that writers broadcast, whatever their content. In *epidemic* mode, a writer sends a large frame
+ * to two peers, and its digest (a notice) to the others. The two relay it to two more each, and so on (epidemic
+ * broadcast trees: Leitão et al. 2007). Each frame has a different tree. A writer that lacks a frame requests it from a
+ * random peer, then from its origin. So a busy writer uploads each frame twice, not n−1 times, and the digest from the
+ * origin authenticates what relays deliver.
  *
  * A frame may arrive after later ones, and in the worst case never. Consensus algorithms request what they lack anyway.
  */
 export class Spreading {
-  /** Whether this host passes frames on, and has its own passed on. */
+  /** Whether this host relays frames, and has its own frames relayed. */
   readonly isEpidemic: boolean;
   readonly #self: Author;
   readonly #faults: number;
   readonly #random: Prng;
-  readonly #from: { readonly bytes: number; readonly relays: number };
-  readonly #kept: KeptFrames;
-  /** Peers that pass frames on. Bound: one per linked writer. */
+  readonly #thresholds: { readonly bytes: number; readonly relays: number };
+  readonly #cache: KeptFrames;
+  /** Peers that relay frames. Bound: the linked writers. */
   readonly #relays = new Set<Author>();
   /**
-   * Writer → its announced frames that did not come yet, oldest first. Bound: `expectedMax` (64) frames per linked
+   * Writer → its announced frames that have not arrived, oldest first. Bound: `expectedMax` (64) frames per linked
    * writer.
    */
-  readonly #expected = new Map<Author, Map<Digest, Expected>>();
+  readonly #expected = new Map<Author, Map<Digest, ExpectedFrame>>();
   /**
-   * Peer → the last frames that it brought before the notices of their writers. Bound: `earlyMax` (8) frames per linked
+   * Peer → the last frames that it relayed before their notices arrived. Bound: `earlyMax` (8) frames per linked
    * writer.
    */
   readonly #early = new Map<Author, readonly (RelayedFrame & { readonly digest: Digest })[]>();
   /**
-   * Writer → others that asked for a frame of this host which it should have passed on to them. Bound: one per writer,
-   * each with other writers.
+   * Relay → the writers that had to request a frame of this host which that relay should have delivered. Bound: one set
+   * of writers per writer.
    */
   readonly #lateFor = new Map<Author, Set<Author>>();
-  #forgiveAtMs = 0;
+  #resetAtMs = 0;
 
-  /** `from`: the length of a frame, and the number of peers, from which on others pass it on. */
-  constructor(of: {
+  /** `from`: the frame length and the number of relays from which a frame is relayed. */
+  constructor(options: {
     readonly self: Author;
     readonly writers: number;
     readonly way: SpreadingWay;
     readonly random: Prng;
     readonly from?: { readonly bytes: number; readonly relays: number } | undefined;
   }) {
-    this.#self = of.self;
-    this.isEpidemic = of.way === "epidemic";
-    this.#faults = faultsTolerated(of.writers);
-    this.#random = of.random;
-    this.#from = of.from ?? { bytes: worthBytes, relays: fewestRelays };
-    this.#kept = new KeptFrames(of.self);
+    this.#self = options.self;
+    this.isEpidemic = options.way === "epidemic";
+    this.#faults = faultsTolerated(options.writers);
+    this.#random = options.random;
+    this.#thresholds = options.from ?? { bytes: relayedBytesMin, relays: relaysMin };
+    this.#cache = new KeptFrames(options.self);
   }
 
   /** Size and limit of the frames that others can make this host keep, in bytes. */
   get bounds(): { readonly size: number; readonly most: number } {
-    let { size, most } = this.#kept.bounds;
+    let { size, most } = this.#cache.bounds;
     for (const frames of this.#early.values()) for (const { frame } of frames) size += frame.length;
     most += this.#early.size * earlyMax.all * relayedBytesMax;
     return { size, most };
   }
 
-  /** Notes a peer that has greeted this host. */
+  /** Registers a peer that has completed the handshake. */
   greeted(peer: Author): readonly Sending[] {
     if (!this.isEpidemic) return [];
     return [{ to: [peer], frame: encodeRelayMessage({ type: "relays" }) }];
   }
 
-  /** Forgets a peer whose link is gone. What is on its way is said again on the next one. */
+  /** Forgets a peer whose link is down. Frames in transit are sent again on the next link. */
   down(peer: Author): void {
     this.#relays.delete(peer);
     this.#expected.delete(peer);
@@ -133,60 +133,60 @@ export class Spreading {
 
   /** Returns what to send so that all `peers` get a frame. */
   say(frame: Uint8Array, peers: readonly Author[], atMs: number): readonly Sending[] {
-    const isWorthIt = frame.length >= this.#from.bytes && frame.length <= relayedBytesMax;
+    const isRelayable = frame.length >= this.#thresholds.bytes && frame.length <= relayedBytesMax;
     const relays =
-      this.isEpidemic && isWorthIt ? peers.filter((peer) => this.#relays.has(peer)) : [];
-    if (relays.length < this.#from.relays) return [{ to: peers, frame }];
+      this.isEpidemic && isRelayable ? peers.filter((peer) => this.#relays.has(peer)) : [];
+    if (relays.length < this.#thresholds.relays) return [{ to: peers, frame }];
     const digest = sha256(frame);
-    // Others would take a frame that is said again for one that they have.
-    if (this.#kept.has(this.#self, digest)) return [{ to: peers, frame }];
+    // Peers would discard a repeated frame as a duplicate if it were relayed.
+    if (this.#cache.has(this.#self, digest)) return [{ to: peers, frame }];
     const relayed = { from: this.#self, frame, to: this.#ranked(relays, atMs) };
-    this.#kept.keep(digest, relayed);
+    this.#cache.keep(digest, relayed);
     const notice = encodeRelayMessage({ type: "notice", digest });
-    const sendings = [
-      { to: relayed.to.slice(branches), frame: notice },
-      ...this.#passOn(relayed),
+    const outgoing = [
+      { to: relayed.to.slice(fanOut), frame: notice },
+      ...this.#relay(relayed),
       { to: peers.filter((peer) => !relays.includes(peer)), frame },
     ];
-    return sendings.filter(({ to }) => to.length > 0);
+    return outgoing.filter(({ to }) => to.length > 0);
   }
 
   /**
-   * In random order, but writers for which more than f others had to wait come last: an honest one is among those others.
-   * The last half passes nothing on.
+   * Returns the relays in random order, except that those which delayed more than f writers come last: one of those
+   * writers is honest. The last half of the list are leaves of the tree, and relay nothing.
    */
   #ranked(relays: readonly Author[], atMs: number): readonly Author[] {
-    if (atMs >= this.#forgiveAtMs) {
+    if (atMs >= this.#resetAtMs) {
       this.#lateFor.clear();
-      this.#forgiveAtMs = atMs + forgivenMs;
+      this.#resetAtMs = atMs + latenessResetMs;
     }
     const isLate = (peer: Author): boolean => (this.#lateFor.get(peer)?.size ?? 0) > this.#faults;
     const order = this.#random.shuffled(relays);
     return [...order.filter((peer) => !isLate(peer)), ...order.filter(isLate)];
   }
 
-  #passOn({ from, frame, to }: RelayedFrame): readonly Sending[] {
-    return partsOf(to).flatMap((part) => {
-      const head = part.find((peer) => this.#relays.has(peer));
+  #relay({ from, frame, to }: RelayedFrame): readonly Sending[] {
+    return subtrees(to).flatMap((subtree) => {
+      const head = subtree.find((peer) => this.#relays.has(peer));
       if (head === undefined) return [];
-      const rest = part.filter((peer) => peer !== head);
+      const rest = subtree.filter((peer) => peer !== head);
       return { to: [head], frame: encodeRelayMessage({ type: "relayed", from, frame, to: rest }) };
     });
   }
 
   // ── frames of others ──
 
-  /** Takes a message about relayed frames. Faults: MALFORMED_*, NOT_CANONICAL. */
+  /** Processes a message of the relay protocol. Faults: MALFORMED_*, NOT_CANONICAL. */
   hear(peer: Author, wire: Uint8Array, atMs: number): Result<Heard> {
-    const read = decodeRelayMessage(wire);
-    return read.ok ? { ok: true, value: this.#onMessage(peer, read.value, atMs) } : read;
+    const decoded = decodeRelayMessage(wire);
+    return decoded.ok ? { ok: true, value: this.#onMessage(peer, decoded.value, atMs) } : decoded;
   }
 
   #onMessage(peer: Author, message: RelayMessage, atMs: number): Heard {
     switch (message.type) {
       case "relays":
         this.#relays.add(peer);
-        return nothing;
+        return noOutput;
       case "notice":
         return this.#onNotice(peer, message.digest, atMs);
       case "relayed":
@@ -197,60 +197,60 @@ export class Spreading {
   }
 
   #onNotice(from: Author, digest: Digest, atMs: number): Heard {
-    if (this.#kept.has(from, digest)) return nothing;
-    for (const [peer, brought] of this.#early) {
-      const early = brought.find((one) => one.from === from && one.digest === digest);
+    if (this.#cache.has(from, digest)) return noOutput;
+    for (const [peer, buffered] of this.#early) {
+      const early = buffered.find((item) => item.from === from && item.digest === digest);
       if (early === undefined) continue;
       this.#early.set(
         peer,
-        brought.filter((one) => one !== early),
+        buffered.filter((item) => item !== early),
       );
-      return this.#arrived(early, digest);
+      return this.#deliver(early, digest);
     }
-    const expected = this.#expected.get(from) ?? new Map<Digest, Expected>();
+    const expected = this.#expected.get(from) ?? new Map<Digest, ExpectedFrame>();
     this.#expected.set(from, expected);
-    if (!expected.has(digest)) expected.set(digest, { asked: 0, askAtMs: atMs + onItsWayMs });
+    if (!expected.has(digest)) expected.set(digest, { requests: 0, requestAtMs: atMs + transitMs });
     for (const oldest of expected.keys()) if (expected.size > expectedMax) expected.delete(oldest);
-    return nothing;
+    return noOutput;
   }
 
   #onRelayed(peer: Author, relayed: RelayedFrame): Heard {
     const { from, frame } = relayed;
-    if (from === this.#self) return nothing;
+    if (from === this.#self) return noOutput;
     const digest = sha256(frame);
-    if (this.#kept.has(from, digest)) return nothing;
+    if (this.#cache.has(from, digest)) return noOutput;
     if (from === peer || this.#expected.get(from)?.has(digest) === true)
-      return this.#arrived(relayed, digest);
-    const brought = this.#early.get(peer) ?? [];
-    const before = brought.filter((one) => one.from === from);
-    const [oldest] = before.length >= earlyMax.ofOne ? before : [];
-    const kept = brought.filter((one) => one !== oldest);
-    const one = { ...relayed, frame: alone(frame), digest };
-    this.#early.set(peer, [...kept, one].slice(-earlyMax.all));
-    return nothing;
+      return this.#deliver(relayed, digest);
+    const buffered = this.#early.get(peer) ?? [];
+    const sameOrigin = buffered.filter((item) => item.from === from);
+    const [oldest] = sameOrigin.length >= earlyMax.perWriter ? sameOrigin : [];
+    const retained = buffered.filter((item) => item !== oldest);
+    const entry = { ...relayed, frame: alone(frame), digest };
+    this.#early.set(peer, [...retained, entry].slice(-earlyMax.all));
+    return noOutput;
   }
 
-  /** Takes a frame that its writer did say, and passes it on. */
-  #arrived(relayed: RelayedFrame, digest: Digest): Heard {
+  /** Delivers a frame that its origin has vouched for, and relays it. */
+  #deliver(relayed: RelayedFrame, digest: Digest): Heard {
     const { from, frame } = relayed;
     this.#expected.get(from)?.delete(digest);
-    this.#kept.keep(digest, relayed);
-    return { frames: [{ from, frame }], sendings: this.#passOn(relayed) };
+    this.#cache.keep(digest, relayed);
+    return { frames: [{ from, frame }], sendings: this.#relay(relayed) };
   }
 
-  // ── frames that did not come ──
+  // ── frames that did not arrive ──
 
-  /** How long a frame of `from`, or of any writer, may still be on its way, milliseconds; 0 if none is announced. */
+  /** How long a frame of `from`, or of any writer, may still be in transit, milliseconds; 0 if none is announced. */
   onItsWayMs(from?: Author): number {
     const expected = from === undefined ? [...this.#expected.values()] : [this.#expected.get(from)];
-    return expected.some((frames) => frames !== undefined && frames.size > 0) ? onItsWayMs : 0;
+    return expected.some((frames) => frames !== undefined && frames.size > 0) ? transitMs : 0;
   }
 
-  /** Answers a peer that lacks a frame. If it is one of this host, somebody did not pass it on in time. */
+  /** Responds to a peer that lacks a frame. If it is this host's frame, a relay failed to deliver it in time. */
   #serve(peer: Author, digest: Digest): readonly Sending[] {
-    return this.#kept.serve(digest, peer).map(({ from, frame, to, served }) => {
+    return this.#cache.serve(digest, peer).map(({ from, frame, to, served }) => {
       if (from === this.#self)
-        for (const relay of above(peer, to))
+        for (const relay of relaysTo(peer, to))
           if (!served.has(relay))
             this.#lateFor.set(relay, (this.#lateFor.get(relay) ?? new Set()).add(peer));
       return { to: [peer], frame: encodeRelayMessage({ type: "relayed", from, frame, to: [] }) };
@@ -259,47 +259,49 @@ export class Spreading {
 
   /** Returns the requests that are due. */
   look(atMs: number): readonly Sending[] {
-    const sendings: Sending[] = [];
+    const outgoing: Sending[] = [];
     for (const [from, expected] of this.#expected)
-      for (const [digest, one] of expected) {
-        if (atMs < one.askAtMs) continue;
-        one.askAtMs = atMs + againMs;
+      for (const [digest, pending] of expected) {
+        if (atMs < pending.requestAtMs) continue;
+        pending.requestAtMs = atMs + retryMs;
         const frame = encodeRelayMessage({ type: "wanted", digest });
-        sendings.push({ to: [this.#whom(from, one.asked++)], frame });
-        if (one.asked >= requestsMax) expected.delete(digest);
+        outgoing.push({ to: [this.#choosePeer(from, pending.requests++)], frame });
+        if (pending.requests >= requestsMax) expected.delete(digest);
       }
-    return sendings;
+    return outgoing;
   }
 
   /** Chooses a random peer, and every other time the writer itself. */
-  #whom(from: Author, asked: number): Author {
+  #choosePeer(from: Author, requests: number): Author {
     const others = [...this.#relays].filter((peer) => peer !== from);
-    const other = asked % 2 === 0 ? others[this.#random.below(others.length)] : undefined;
+    const other = requests % 2 === 0 ? others[this.#random.below(others.length)] : undefined;
     return other ?? from;
   }
 
-  /** When to call {@link look} again; infinite if nothing is missing. */
+  /** When to call {@link poll} again; infinite if nothing is missing. */
   get wakeAtMs(): number {
     let wakeAtMs = Number.POSITIVE_INFINITY;
     for (const expected of this.#expected.values())
-      for (const { askAtMs } of expected.values()) wakeAtMs = Math.min(wakeAtMs, askAtMs);
+      for (const { requestAtMs } of expected.values()) wakeAtMs = Math.min(wakeAtMs, requestAtMs);
     return wakeAtMs;
   }
 }
 
-const nothing: Heard = { frames: [], sendings: [] };
+const noOutput: Heard = { frames: [], sendings: [] };
 
-/** Deals writers out into {@link branches} parts. The first of each part passes on to the others in it. */
-function partsOf(to: readonly Author[]): readonly (readonly Author[])[] {
-  return Array.from({ length: branches }, (_, part) => to.filter((_, i) => i % branches === part));
+/** Splits writers into {@link fanOut} subtrees. The first writer of each relays to the others in it. */
+function subtrees(to: readonly Author[]): readonly (readonly Author[])[] {
+  return Array.from({ length: fanOut }, (_, subtree) =>
+    to.filter((_, i) => i % fanOut === subtree),
+  );
 }
 
-/** The writers through which a frame reaches `peer`, if all have the links that they should. */
-function* above(peer: Author, to: readonly Author[]): Generator<Author> {
-  const part = partsOf(to).find((one) => one.includes(peer));
-  const [head, ...rest] = part ?? [];
+/** The relays through which a frame reaches `peer`, if all links are up. */
+function* relaysTo(peer: Author, to: readonly Author[]): Generator<Author> {
+  const subtree = subtrees(to).find((candidate) => candidate.includes(peer));
+  const [head, ...rest] = subtree ?? [];
   if (head === undefined || head === peer) return;
-  assert(rest.includes(peer), "a part consists of its head and the others");
+  assert(rest.includes(peer), "a subtree consists of its head and the others");
   yield head;
-  yield* above(peer, rest);
+  yield* relaysTo(peer, rest);
 }

@@ -1,60 +1,59 @@
 import { type Author, assert, defined, limits, type Prng } from "../base/index.ts";
 
-/** How soon an algorithm wants missing batches. */
-interface Pace {
+/** How soon an algorithm requests missing batches. */
+interface CatchUpPolicy {
   /** Time after which even a small lag leads to a request, milliseconds. */
   readonly timeoutMs: number;
-  /** Time that a peer has to answer before another one is asked, milliseconds. */
+  /** Time that a peer has to respond before another one is tried, milliseconds. */
   readonly answerMs: number;
   /** Whether an honest peer may claim batches that it cannot send yet. Then no request counts as useless. */
   readonly isForgiving: boolean;
 }
 
-const usualPace: Pace = { timeoutMs: 500, answerMs: 3000, isForgiving: false };
+const defaultPolicy: CatchUpPolicy = { timeoutMs: 500, answerMs: 3000, isForgiving: false };
 /** Lag, in batches, up to which live messages are expected to close the gap. */
-const patientBatches = 30;
-assert(patientBatches < limits.commitLagMax, "a host requests batches before it drops messages");
+const smallLagBatches = 30;
+assert(smallLagBatches < limits.commitLagMax, "a host requests batches before it drops messages");
 /** Useless requests in a row after which a peer's claim to be ahead is ignored. */
 const strikesMax = 3;
-/**
- * An answer that takes longer than this, milliseconds, and brings only a few batches is useless if the lag is large.
- */
-const promptMs = 1000;
-/** Least time until the next wake-up, milliseconds. */
-const leastWaitMs = 50;
+/** If the lag is large, a response that takes longer than this, milliseconds, and has few batches counts as useless. */
+const slowResponseMs = 1000;
+/** Minimum time until the next wake-up, milliseconds. */
+const minWaitMs = 50;
 
-interface Asked {
+interface OpenRequest {
   readonly peer: Author;
   readonly after: number;
   readonly untilMs: number;
-  /** Whether this host was far behind when it asked. */
+  /** Whether this host was far behind when it sent the request. */
   readonly isFar: boolean;
 }
 
 /**
- * Decides when a writer that lags requests certified batches, and from which peer (`dag.md` §11). A batch that f+1 writers
- * endorse exists. A single peer that claims to be ahead in its hello is believed until a few requests to it were useless. These
- * strikes outlive its links, so a liar costs {@link strikesMax} requests in the life of this process, however often it
- * reconnects. With a forgiving pace there are no strikes: every request goes to a random peer that claims to be ahead.
+ * Catch-up: decides when a lagging writer requests certified batches, and from which peer (`dag.md` §11). A batch that
+ * f+1 writers endorse exists. A single peer that claims to be ahead in its hello is believed until a few requests to it
+ * were useless. These strikes outlive its links, so a Byzantine peer costs {@link strikesMax} requests in the life of
+ * this process, however often it reconnects. With `isForgiving` there are no strikes: every request goes to a random
+ * peer that claims to be ahead.
  */
 export class StateTransfer {
   readonly #random: Prng;
   /** Peer → index of its last batch, as it claims. Bound: one per writer; a lost link removes it. */
   readonly #hints = new Map<Author, number>();
-  /** Peer → useless requests since its last useful answer. Bound: one per writer; a useful answer removes it. */
+  /** Peer → useless requests since its last useful response. Bound: one per writer; a useful response removes it. */
   readonly #strikes = new Map<Author, number>();
   #laggingSinceMs: number | undefined;
-  #asked: Asked | undefined;
+  #inFlight: OpenRequest | undefined;
   /**
-   * Peer → answers that it owes. Late ones count too, since a slow peer is not at fault. Bound: one per writer; answers
-   * and lost links remove it.
+   * Peer → its outstanding requests. Timed-out ones count too, since a slow peer is not at fault. Bound: one per
+   * writer; responses and lost links remove it.
    */
-  readonly #owed = new Map<Author, number>();
+  readonly #outstanding = new Map<Author, number>();
 
-  readonly #pace: Pace;
+  readonly #policy: CatchUpPolicy;
 
-  constructor(random: Prng, pace: Pace = usualPace) {
-    this.#pace = pace;
+  constructor(random: Prng, policy: CatchUpPolicy = defaultPolicy) {
+    this.#policy = policy;
     this.#random = random;
   }
 
@@ -75,45 +74,46 @@ export class StateTransfer {
     return this.#strikes.get(peer) ?? 0;
   }
 
-  /** Whether a peer that is believed claims to be more than {@link patientBatches} batches ahead. */
+  /** Whether a peer that is believed claims to be more than {@link smallLagBatches} batches ahead. */
   isFarBehind(lastIndex: number): boolean {
-    return this.#ahead(lastIndex + patientBatches).length > 0;
+    return this.#ahead(lastIndex + smallLagBatches).length > 0;
   }
 
   forget(peer: Author): void {
     this.#hints.delete(peer);
-    this.#owed.delete(peer);
-    if (this.#asked?.peer === peer) this.#strike();
+    this.#outstanding.delete(peer);
+    if (this.#inFlight?.peer === peer) this.#strike();
   }
 
-  /** Whether `peer` owes an answer. If so, one is settled. */
+  /** Records a response. Returns whether a request to `peer` was outstanding. */
   takeOwed(peer: Author): boolean {
-    const owed = this.#owed.get(peer) ?? 0;
-    if (owed <= 1) this.#owed.delete(peer);
-    else this.#owed.set(peer, owed - 1);
-    return owed > 0;
+    const outstanding = this.#outstanding.get(peer) ?? 0;
+    if (outstanding <= 1) this.#outstanding.delete(peer);
+    else this.#outstanding.set(peer, outstanding - 1);
+    return outstanding > 0;
   }
 
-  /** Judges an answer that `peer` owed, now that this host is at `lastIndex`. One without progress is a strike. */
+  /** Evaluates a response from `peer`, now that this host is at `lastIndex`. One without progress is a strike. */
   answered(peer: Author, lastIndex: number, nowMs?: number): void {
-    const asked = this.#asked;
-    if (asked?.peer !== peer) return;
-    assert(lastIndex >= asked.after, "the order never becomes shorter");
-    const isSlow = nowMs !== undefined && nowMs > asked.untilMs - this.#pace.answerMs + promptMs;
-    const isDrip = isSlow && asked.isFar && lastIndex <= asked.after + patientBatches;
-    if (lastIndex <= asked.after || isDrip) return this.#strike();
-    this.#asked = undefined;
+    const request = this.#inFlight;
+    if (request?.peer !== peer) return;
+    assert(lastIndex >= request.after, "the order never becomes shorter");
+    const isSlow =
+      nowMs !== undefined && nowMs > request.untilMs - this.#policy.answerMs + slowResponseMs;
+    const isTrickle = isSlow && request.isFar && lastIndex <= request.after + smallLagBatches;
+    if (lastIndex <= request.after || isTrickle) return this.#strike();
+    this.#inFlight = undefined;
     this.#strikes.delete(peer);
   }
 
   /** Ends the request in flight as useless. */
   #strike(): void {
-    const { peer } = defined(this.#asked, "the request in flight");
-    this.#asked = undefined;
-    if (!this.#pace.isForgiving) this.#strikes.set(peer, this.#strikesOf(peer) + 1);
+    const { peer } = defined(this.#inFlight, "the request in flight");
+    this.#inFlight = undefined;
+    if (!this.#policy.isForgiving) this.#strikes.set(peer, this.#strikesOf(peer) + 1);
   }
 
-  /** Returns the peer to ask now, if any. */
+  /** Returns the peer to send a request to now, if any. */
   next(
     state: {
       readonly lastIndex: number;
@@ -122,34 +122,34 @@ export class StateTransfer {
     },
     nowMs: number,
   ): Author | undefined {
-    if (this.#asked !== undefined && nowMs >= this.#asked.untilMs) this.#strike();
+    if (this.#inFlight !== undefined && nowMs >= this.#inFlight.untilMs) this.#strike();
     assert(
-      this.#asked === undefined || this.#owed.has(this.#asked.peer),
-      "the request in flight is owed an answer",
+      this.#inFlight === undefined || this.#outstanding.has(this.#inFlight.peer),
+      "the request in flight is outstanding",
     );
     const { lastIndex, endorsedIndex, reachable } = state;
-    const claiming = this.#ahead(lastIndex);
-    if (endorsedIndex <= lastIndex && claiming.length === 0) {
+    const claimants = this.#ahead(lastIndex);
+    if (endorsedIndex <= lastIndex && claimants.length === 0) {
       this.#laggingSinceMs = undefined;
       return undefined;
     }
     this.#laggingSinceMs ??= nowMs;
-    if (this.#asked !== undefined) return undefined;
-    const isFar = endorsedIndex > lastIndex + patientBatches || this.isFarBehind(lastIndex);
-    const isUrgent = isFar || nowMs >= this.#laggingSinceMs + this.#pace.timeoutMs;
-    // If only some peers claim to be ahead, nobody else can have more.
-    const able = endorsedIndex > lastIndex ? [...reachable] : claiming;
-    const peer = this.#choose(able.filter((one) => reachable.has(one)));
+    if (this.#inFlight !== undefined) return undefined;
+    const isFar = endorsedIndex > lastIndex + smallLagBatches || this.isFarBehind(lastIndex);
+    const isUrgent = isFar || nowMs >= this.#laggingSinceMs + this.#policy.timeoutMs;
+    // Without an endorsed batch ahead, only the peers that claim to be ahead can have more.
+    const candidates = endorsedIndex > lastIndex ? [...reachable] : claimants;
+    const peer = this.#choose(candidates.filter((candidate) => reachable.has(candidate)));
     if (!isUrgent || peer === undefined) return undefined;
-    this.#asked = { peer, after: lastIndex, untilMs: nowMs + this.#pace.answerMs, isFar };
-    this.#owed.set(peer, (this.#owed.get(peer) ?? 0) + 1);
+    this.#inFlight = { peer, after: lastIndex, untilMs: nowMs + this.#policy.answerMs, isFar };
+    this.#outstanding.set(peer, (this.#outstanding.get(peer) ?? 0) + 1);
     return peer;
   }
 
   /** Picks one of the peers with the fewest strikes at random. */
   #choose(peers: readonly Author[]): Author | undefined {
-    const least = Math.min(...peers.map((peer) => this.#strikesOf(peer)));
-    const best = peers.filter((peer) => this.#strikesOf(peer) === least);
+    const fewest = Math.min(...peers.map((peer) => this.#strikesOf(peer)));
+    const best = peers.filter((peer) => this.#strikesOf(peer) === fewest);
     assert(best.length > 0 || peers.length === 0, "one of the peers has the fewest strikes");
     return best[this.#random.below(Math.max(1, best.length))];
   }
@@ -157,10 +157,10 @@ export class StateTransfer {
   /** When to call {@link next} again; `undefined` while this host does not lag. */
   wakeAtMs(nowMs: number): number | undefined {
     if (this.#laggingSinceMs === undefined) return undefined;
-    // Never in the past: with nobody to ask, the loop would spin.
+    // Never in the past: with no peer to contact, the loop would spin.
     return Math.max(
-      nowMs + leastWaitMs,
-      this.#asked?.untilMs ?? this.#laggingSinceMs + this.#pace.timeoutMs,
+      nowMs + minWaitMs,
+      this.#inFlight?.untilMs ?? this.#laggingSinceMs + this.#policy.timeoutMs,
     );
   }
 }

@@ -12,11 +12,13 @@ export function encode(value: Value): Uint8Array {
   return cborEncode(value);
 }
 
-/** The bytes before the values of an array with this length: with them and the values, it can be encoded in pieces. */
+/**
+ * Returns the CBOR head of an array of this length. The encoded items follow it, so an array can be encoded in pieces.
+ */
 export function arrayHead(length: number): Uint8Array {
   // The shortest value takes one byte.
-  const whole = encode(new Array<number>(length).fill(0));
-  return whole.slice(0, whole.length - length);
+  const encoded = encode(new Array<number>(length).fill(0));
+  return encoded.slice(0, encoded.length - length);
 }
 
 const strict = {
@@ -29,20 +31,20 @@ const strict = {
 } as const;
 
 /**
- * Decodes bytes of any origin. Anything that {@link encode} would not have written is a fault: non-minimal, indefinite,
- * trailing or truncated bytes, maps, floats, tags. So is text that begins with a byte order mark (U+FEFF): the library
- * drops the mark, every release has refused such messages, and all hosts must judge them alike.
+ * Decodes untrusted bytes. Anything that {@link encode} would not have written is a fault: non-minimal, indefinite,
+ * trailing or truncated bytes, maps, floats, tags. So is text that begins with a byte-order mark (U+FEFF): the library
+ * drops the mark, every release has refused such messages, and all hosts must agree on them.
  */
 export function decode(bytes: Uint8Array, itemsMax: number = limits.decodeItemsMax): Result<Value> {
-  return decodeBy(new CanonicalTokenizer(bytes, itemsMax), itemsMax);
+  return decodeTokens(new CanonicalTokenizer(bytes, itemsMax), itemsMax);
 }
 
-/** {@link decode} for values with parts of a text, such as the names in a path. Any of them may begin with U+FEFF. */
+/** {@link decode} for values that hold fragments of text, such as path components. These may begin with U+FEFF. */
 export function decodeWithMarks(bytes: Uint8Array): Result<Value> {
-  return decodeBy(new MarkKeepingTokenizer(bytes, limits.decodeItemsMax), limits.decodeItemsMax);
+  return decodeTokens(new BomKeepingTokenizer(bytes, limits.decodeItemsMax), limits.decodeItemsMax);
 }
 
-function decodeBy(tokenizer: CanonicalTokenizer, itemsMax: number): Result<Value> {
+function decodeTokens(tokenizer: CanonicalTokenizer, itemsMax: number): Result<Value> {
   let value: unknown;
   try {
     value = tokensToObject(tokenizer, strict);
@@ -50,17 +52,17 @@ function decodeBy(tokenizer: CanonicalTokenizer, itemsMax: number): Result<Value
     if (error instanceof TooManyItems) return fail("TOO_MANY_ITEMS", `more than ${itemsMax} items`);
     return fail("MALFORMED_CBOR", error instanceof Error ? error.message : "undecodable");
   }
-  if (!tokenizer.done()) return trailing;
-  assert(tokenizer.left >= 0, "a decoded value is within its bound of items");
-  // Where the bytes have no value, the library returns a symbol.
+  if (!tokenizer.done()) return trailingBytes;
+  assert(tokenizer.itemsLeft >= 0, "a decoded value is within its bound of items");
+  // If the bytes hold no value, the library returns a symbol.
   if (!isValue(value, 0)) return notAllowed;
   // Strict tokens have one form each, except text: bytes that are not UTF-8 decode to other characters.
-  if (tokenizer.hasOddText && !equalBytes(encode(value), tokenizer.data)) return notCanonical;
+  if (tokenizer.hasNonAsciiText && !equalBytes(encode(value), tokenizer.data)) return notCanonical;
   return ok(value);
 }
 
 /**
- * Reads one long value piece by piece: the heads of its arrays, and whole values in them. It refuses whatever
+ * Decodes one long value incrementally: the heads of its arrays, and whole values in them. It refuses everything that
  * {@link decode} refuses.
  */
 export class Pieces {
@@ -88,24 +90,24 @@ export class Pieces {
   value(): Result<Value> {
     return this.#read(() => {
       const tokenizer = this.#tokenizer;
-      const from = tokenizer.pos();
-      tokenizer.hasOddText = false;
+      const start = tokenizer.pos();
+      tokenizer.hasNonAsciiText = false;
       const value: unknown = tokensToObject(tokenizer, strict);
       if (!isValue(value, 0)) return notAllowed;
-      const isOdd =
-        tokenizer.hasOddText &&
-        !equalBytes(encode(value), this.#bytes.subarray(from, tokenizer.pos()));
-      return isOdd ? notCanonical : ok(value);
+      const isNonCanonical =
+        tokenizer.hasNonAsciiText &&
+        !equalBytes(encode(value), this.#bytes.subarray(start, tokenizer.pos()));
+      return isNonCanonical ? notCanonical : ok(value);
     });
   }
 
   /** Checks that no bytes follow. */
   end(): Result<undefined> {
-    return this.#tokenizer.done() ? ok(undefined) : trailing;
+    return this.#tokenizer.done() ? ok(undefined) : trailingBytes;
   }
 
   #read<T>(read: () => Result<T>): Result<T> {
-    this.#tokenizer.left = this.#itemsMax;
+    this.#tokenizer.itemsLeft = this.#itemsMax;
     try {
       return read();
     } catch (error) {
@@ -116,44 +118,45 @@ export class Pieces {
 }
 
 const notAllowed = fail("MALFORMED_CBOR", "only arrays, integers, text, bytes, booleans and null");
-const trailing = fail("MALFORMED_CBOR", "something stands behind the value");
+const trailingBytes = fail("MALFORMED_CBOR", "something stands behind the value");
 const notCanonical = fail("NOT_CANONICAL", "the bytes are not the canonical form");
 
 class TooManyItems extends Error {}
 
 /** Accepts only tokens in their shortest form, and a bounded number of them: few bytes can expand to a huge value. */
 class CanonicalTokenizer extends Tokenizer {
-  /** Tokens that it still accepts. */
-  left: number;
+  /** Number of tokens that it still accepts. */
+  itemsLeft: number;
   /** Whether there was text other than plain ASCII. Only such text can decode to something that encodes differently. */
-  hasOddText = false;
+  hasNonAsciiText = false;
 
   constructor(bytes: Uint8Array, itemsMax: number) {
     super(bytes, strict);
     assert(itemsMax > 0, "every value has an item");
-    this.left = itemsMax;
+    this.itemsLeft = itemsMax;
   }
 
   override next(): ReturnType<Tokenizer["next"]> {
-    if (this.left-- <= 0) throw new TooManyItems();
+    if (this.itemsLeft-- <= 0) throw new TooManyItems();
     const token = super.next();
-    if (token.type === Type.string) this.hasOddText ||= !isPlain(token);
+    if (token.type === Type.string) this.hasNonAsciiText ||= !isAscii(token);
     if (token.type === Type.float) throw new CodedError("NOT_CANONICAL", "a float");
     return token;
   }
 }
 
-class MarkKeepingTokenizer extends CanonicalTokenizer {
+class BomKeepingTokenizer extends CanonicalTokenizer {
   override next(): ReturnType<Tokenizer["next"]> {
-    const from = this.pos();
+    const start = this.pos();
     const token = super.next();
     if (token.type !== Type.string) return token;
-    // The low bits of the first byte are the length, or from 24 on say how many bytes it takes (RFC 8949 §3).
-    const minor = (this.data[from] ?? 0) & 31;
-    const at = from + 1 + (minor < 24 ? 0 : 2 ** (minor - 24));
+    // The low bits of the first byte are the length or, from 24 on, the size of the length field (RFC 8949 §3).
+    const minor = (this.data[start] ?? 0) & 31;
+    const textStart = start + 1 + (minor < 24 ? 0 : 2 ** (minor - 24));
     const { data } = this;
-    const isMarked = data[at] === 0xef && data[at + 1] === 0xbb && data[at + 2] === 0xbf;
-    if (isMarked && at < this.pos()) token.value = `\uFEFF${token.value}`;
+    const hasBom =
+      data[textStart] === 0xef && data[textStart + 1] === 0xbb && data[textStart + 2] === 0xbf;
+    if (hasBom && textStart < this.pos()) token.value = `\uFEFF${token.value}`;
     return token;
   }
 }
@@ -161,13 +164,13 @@ class MarkKeepingTokenizer extends CanonicalTokenizer {
 const ascii = /^[\0-\x7f]*$/;
 
 /** Whether text is ASCII and each byte became one character. The head of a strict token is as short as possible. */
-function isPlain({ value, encodedLength }: ReturnType<Tokenizer["next"]>): boolean {
+function isAscii({ value, encodedLength }: ReturnType<Tokenizer["next"]>): boolean {
   const { length } = value as string;
   const head = length < 24 ? 1 : length < 256 ? 2 : length < 65_536 ? 3 : 5;
   return encodedLength === head + length && ascii.test(value as string);
 }
 
-/** Deepest nesting. A fixed bound, unlike the size of the stack, gives the same answer on every host. */
+/** Deepest nesting. A fixed bound, unlike the size of the stack, gives the same result on every host. */
 const depthMax = 16;
 
 function isValue(value: unknown, depth: number): value is Value {

@@ -8,14 +8,14 @@ import {
 } from "../base/index.ts";
 import { decode, type Value } from "./canonical.ts";
 
-/** Carries a fault out of nested shapes to {@link readValue}. It never leaves this room. */
+/** Carries a fault out of nested shapes to {@link readValue}. It never leaves this module. */
 class ShapeError extends Error {}
 
 function refuse(what: string): never {
   throw new ShapeError(what);
 }
 
-/** Reads a value as a `T`, or refuses it. `what` names the value in the fault. {@link list} and others compose them. */
+/** A validator: reads a value as a `T`, or refuses it. `what` names the value in the fault. Shapes compose. */
 export type Shape<T> = (value: Value | undefined, what: string) => T;
 
 /** A natural number ≤ `max` (default 2^53−1). */
@@ -84,33 +84,33 @@ export function list<T>(shape: Shape<T>, max: number): Shape<readonly T[]> {
   };
 }
 
-/** Values that a later release may add to a message, and bytes of each. More would only cost time to decode. */
-const laterFields = { count: 8, bytesMax: 64 };
+/** Number of fields that a later release may append to a message, and bytes of each. More would waste decoding time. */
+const extensionFields = { count: 8, bytesMax: 64 };
 
 function isShort(value: Value | undefined): boolean {
   if (value instanceof Uint8Array || typeof value === "string")
-    return value.length <= laterFields.bytesMax;
+    return value.length <= extensionFields.bytesMax;
   return value === null || typeof value === "number" || typeof value === "boolean";
 }
 
 /**
- * A message between hosts: `length` values, which the caller reads. A few short ones of a later release may follow, and
- * are ignored. Nothing that is signed or hashed may grow so.
+ * A message between hosts: `length` values, which the caller reads. A few short fields of a later release may follow,
+ * and are ignored. Values that are signed or hashed must not be extended in this way.
  */
 export function messageFields(length: number): Shape<readonly Value[]> {
-  const all = fields(length, laterFields.count);
+  const arrayShape = fields(length, extensionFields.count);
   return (value, what) => {
-    const given = all(value, what);
-    require(given.slice(length).every(isShort), `${what} ends with short values`);
-    return given;
+    const values = arrayShape(value, what);
+    require(values.slice(length).every(isShort), `${what} ends with short values`);
+    return values;
   };
 }
 
-/** An array of `length` values, which the caller reads. Up to `more` values may follow, added by later versions. */
-export function fields(length: number, more = 0): Shape<readonly Value[]> {
-  assert(length > 0 && more >= 0, "a record has fields");
+/** An array of `length` values, which the caller reads. Up to `extraMax` values may follow, added by later versions. */
+export function fields(length: number, extraMax = 0): Shape<readonly Value[]> {
+  assert(length > 0 && extraMax >= 0, "a record has fields");
   return (value, what) =>
-    isArray(value) && value.length >= length && value.length <= length + more
+    isArray(value) && value.length >= length && value.length <= length + extraMax
       ? value
       : refuse(`${what} has ${length} fields`);
 }
@@ -119,7 +119,7 @@ function isArray(value: Value | undefined): value is readonly Value[] {
   return Array.isArray(value);
 }
 
-/** Refuses a value if `condition` does not hold. For shapes of other rooms. */
+/** Refuses a value if `condition` does not hold. For the shapes of other modules. */
 export function require(condition: boolean, what: string): asserts condition {
   if (!condition) refuse(what);
 }

@@ -10,7 +10,7 @@ export interface Segment {
   readonly data: Uint8Array;
 }
 
-/** Payload of one writer at one place of the total order. */
+/** Payload of one writer at one position of the total order. */
 export interface AcceptedPayload {
   readonly author: Author;
   readonly segments: readonly Segment[];
@@ -28,13 +28,13 @@ export interface AcceptedBatch {
   readonly payloads: readonly AcceptedPayload[];
 }
 
-/** A place in the total order, with the digest of the batch there. */
+/** A position in the total order, with the digest of the batch there. */
 export type BatchPoint = Pick<AcceptedBatch, "index" | "digest">;
 
 /** A segment to order, with the ticket by which its submitter recognises it in the order. */
 export interface Submission {
   readonly ticket: number;
   readonly segment: Segment;
-  /** It replaces a queued submission of the same kind that has this flag too: the older one is obsolete. */
+  /** If set, it replaces a queued submission of the same kind that also has this flag, which is then obsolete. */
   readonly isNewest?: boolean;
 }

@@ -8,14 +8,14 @@ import type { Certificate, LogRecord, RecordName } from "./record.ts";
 export type ConsensusInput =
   /** Once, after construction: the algorithm decides what the recovered records allow. */
   | { readonly type: "start" }
-  /** A link to another writer is up. The algorithm answers with its first message on it. */
+  /** A link to another writer is up. The algorithm responds with its handshake message. */
   | { readonly type: "peer-up"; readonly peer: Author }
   | { readonly type: "peer-down"; readonly peer: Author }
   /** The host closes the link, since the peer sent too many invalid messages. */
   | { readonly type: "peer-refused"; readonly peer: Author }
   /**
-   * A frame for which {@link Consensus.isMessage} holds. With `isRelayed`, another peer brought what `peer` said, perhaps
-   * after later messages of it.
+   * A frame for which {@link Consensus.isMessage} holds. With `isRelayed`, `peer` is its origin and another peer
+   * relayed it, so it may arrive after later messages from `peer`.
    */
   | {
       readonly type: "message";
@@ -23,48 +23,51 @@ export type ConsensusInput =
       readonly frame: Uint8Array;
       readonly isRelayed?: boolean;
     }
-  /** All other writers that have greeted this host over a link that is up. */
+  /** All other writers that have a link to this host and have completed the handshake. */
   | { readonly type: "reachable"; readonly authors: ReadonlySet<Author> }
   /** Payload of this host. `ticket` comes back with the batch that orders it. */
   | ({ readonly type: "submit" } & Submission)
   /**
    * This host's opinion of the others: `shunned` are not worth waiting for, the most likely failed first; `corrupt` are
-   * proven to cheat. It never affects the order.
+   * proven to be Byzantine. It never affects the order.
    */
   | {
       readonly type: "standing";
       readonly shunned: readonly Author[];
       readonly corrupt: ReadonlySet<Author>;
     }
-  /** This host joined a group that splits off. It never signs anything for the present group again. */
+  /** This host joined a group that splits off. It never signs anything for the current group again. */
   | { readonly type: "leave" }
   | { readonly type: "tick" };
 
 /** What must be durable before any effect is performed. */
 export type ConsensusRecord =
   | { readonly type: "log"; readonly record: LogRecord }
-  /** Where this host is about to sign. It only grows: the host never signs below it again, whatever else it loses. */
+  /**
+   * The last-signed record: the position at which this host is about to sign. It only grows, and the host never signs
+   * below it again, whatever else it loses.
+   */
   | { readonly type: "guard"; readonly place: number };
 
-/** Effects that an algorithm asks its host to perform. */
+/** Effects that the host performs for an algorithm. */
 export type ConsensusEffect =
   | { readonly type: "accept"; readonly batch: AcceptedBatch }
   | { readonly type: "certificate"; readonly certificate: Certificate }
   | { readonly type: "misbehaviour"; readonly proof: Misbehaviour }
   | { readonly type: "send"; readonly peer: Author; readonly frame: Uint8Array }
-  /** Goes to every peer that has greeted this host: a large frame perhaps through others. */
+  /** Goes to every peer that has completed the handshake. Other peers may relay a large frame. */
   | { readonly type: "broadcast"; readonly frame: Uint8Array }
-  /** Answers the peer with those of the named records that the log has ({@link Protocol.recordsFrame}). */
+  /** Sends the peer those of the named records that are in the write-ahead log ({@link Protocol.recordsFrame}). */
   | {
       readonly type: "serve-records";
       readonly peer: Author;
       readonly names: readonly RecordName[];
     }
-  /** Answers the peer with certified batches after `after` from the log ({@link Protocol.rangeFrame}). */
+  /** Sends the peer the certified batches after `after` from the write-ahead log ({@link Protocol.rangeFrame}). */
   | { readonly type: "serve-range"; readonly peer: Author; readonly after: number }
-  /** The peer has greeted this host and receives broadcasts from now on. */
+  /** The peer has completed the handshake, and receives broadcasts from now on. */
   | { readonly type: "greeted"; readonly peer: Author }
-  /** The peer showed that it is alive. */
+  /** A message from the peer shows that it is alive. */
   | { readonly type: "heard"; readonly peer: Author }
   /** A writer provably took part in a round. */
   | { readonly type: "took-part"; readonly author: Author; readonly round: number }
@@ -77,7 +80,7 @@ export type ConsensusEffect =
     }
   | { readonly type: "disconnect"; readonly peer: Author; readonly code: string }
   | { readonly type: "dropped"; readonly code: string; readonly peer: Author }
-  /** More than f writers cheat. The host stops, keeps all data and tells the operator. */
+  /** More than f writers are Byzantine. The host stops, keeps all data and alerts the operator. */
   | { readonly type: "violation"; readonly detail: string }
   | { readonly type: "wake"; readonly atMs: number };
 
@@ -93,41 +96,43 @@ export interface ConsensusVitals {
   readonly isSigning: boolean;
   /** The writer has just started, and peers report an order far ahead. It signs nothing until it has caught up. */
   readonly isPaused: boolean;
-  /** Set while a writer that lost what it had signed waits for peers to report what they have of it. */
+  /** Set during crash recovery: the responses that this writer has, and needs, from peers about what it had signed. */
   readonly returning: { readonly answers: number; readonly needed: number } | undefined;
   readonly pendingBytes: number;
-  /** Figures that only this algorithm has, by metric name. */
+  /** Metrics that only this algorithm has, by name. */
   readonly own: Readonly<Record<string, number>>;
-  /** Size and limit of each collection that others can fill. */
+  /** Current size and limit (`most`) of each collection that peers can fill. */
   readonly bounds: Readonly<Record<string, { readonly size: number; readonly most: number }>>;
 }
 
 /**
- * A writer's part in the total order: a synchronous state machine. Of the batches accepted by two correct hosts, one
- * sequence is always a prefix of the other, whatever the network does. The host does not read its messages, records and
- * proofs.
+ * One writer's instance of a consensus algorithm: a synchronous state machine. Of the batches accepted by two correct
+ * hosts, one sequence is always a prefix of the other, whatever the network does. Its messages, records and proofs are
+ * opaque to the host.
  */
 export interface Consensus {
   step(input: ConsensusInput, nowMs: number): ConsensusStep;
-  /** Called after every input of the host, for whichever part. Requests missing data, and does what became safe. */
+  /**
+   * Polled after every input to any component of the host. Requests missing data, and does whatever has become safe.
+   */
   look(nowMs: number): ConsensusStep;
   /** Whether a frame from a peer belongs to this algorithm. */
   isMessage(frame: Uint8Array): boolean;
   readonly progress: {
-    /** Writers owe their part of the rounds before this one. */
+    /** Every writer is expected to have taken part in the rounds before this one. */
     readonly round: number;
     /** Index of the last batch. */
     readonly lastCommit: number;
-    /** Something waits to be ordered. */
+    /** Whether payload is waiting to be ordered. */
     readonly isWanted: boolean;
   };
   /** False while the disk may be an older copy, so that this host may have seen newer batches than it stores. */
   readonly isCurrent: boolean;
-  /** Records at or below this place are not needed after a restart. */
+  /** Records at or below this position are not needed after a restart. */
   readonly horizon: number;
-  /** The bytes of a record that is still in memory, which saves reading the log. */
+  /** Returns the bytes of a record that is still in memory, which saves reading the write-ahead log. */
   recent(name: RecordName): Uint8Array | undefined;
-  /** The newest records as `Protocol.outlineOf` shows them, also those that no batch orders yet. */
+  /** The newest records in the form of `Protocol.outlineOf`, including those that no batch orders yet. */
   newest?(): Value;
   readonly vitals: ConsensusVitals;
 }

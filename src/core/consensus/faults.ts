@@ -17,7 +17,9 @@ export function faultsTolerated(n: number): number {
   return Math.floor((n - 1) / 3);
 }
 
-/** Size of a quorum, n − f − c: any two share a correct writer, and one still answers while f lie and c are down. */
+/**
+ * Size of a quorum, n − f − c: any two share a correct writer, and one remains while f are Byzantine and c are down.
+ */
 export function quorumOf({ n, f, c }: FaultBudget): number {
   return n - f - c;
 }

@@ -1,3 +1,13 @@
+/**
+ * The interface between a host and a consensus algorithm. `core/dag` and `core/pbft` implement it, and
+ * `smalti/conformance` publishes its types, so their names and members are public.
+ *
+ * Read `contract.ts` first: `Consensus` is one writer's state machine, with its inputs, records and effects.
+ * `protocol.ts` has what is the same on every host: `Algorithm`, and `Protocol` for log records, certified ranges
+ * and proofs of misbehaviour. `batch.ts` and `segment.ts` define what is ordered, and `faults.ts` what a committee
+ * tolerates. The other files are helpers that the algorithms share.
+ */
+
 export type {
   AcceptedBatch,
   AcceptedPayload,

@@ -1,7 +1,9 @@
 import type { Author } from "../base/index.ts";
 import type { Shape, Value } from "../codec/index.ts";
 
-/** Proof that a writer cheated its algorithm. Anyone who knows the committee can verify it, and nobody can forge it. */
+/**
+ * Proof that a writer violated its algorithm. Anyone who knows the committee can verify it, and it cannot be forged.
+ */
 export interface Misbehaviour {
   readonly kind: string;
 }
@@ -21,6 +23,6 @@ export interface Finding {
   readonly author: Author;
   /** Equal for every proof of the same offence. */
   readonly offence: string;
-  /** What the writer did, as the end of a sentence: "signed two blocks of round 7". */
+  /** Describes the misbehaviour, as the predicate of a sentence: "signed two blocks of round 7". */
   readonly deed: string;
 }

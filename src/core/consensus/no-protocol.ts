@@ -2,23 +2,23 @@ import { InvariantError } from "../base/index.ts";
 import type { Configured, Protocol } from "./protocol.ts";
 
 /**
- * The protocol of programs that only verify what writers certified. They can check a genesis that names the algorithm,
- * but neither run it nor judge its writers, which keeps these programs small.
+ * A stub protocol for programs that only verify what writers certified. They can check a genesis that names the
+ * algorithm, but can neither run it nor verify proofs of misbehaviour, which keeps them small.
  */
 export function noProtocolOf(configured: Configured): Protocol {
-  return new NoProtocol(configured, unable);
+  return new StubProtocol(configured, unsupported);
 }
 
-/** The same, but it judges writers. */
+/** Like {@link verifyOnlyProtocol}, but it also verifies proofs of misbehaviour. */
 export function judgingOnly(configured: Configured, judge: Protocol["judge"]): Protocol {
-  return new NoProtocol(configured, judge);
+  return new StubProtocol(configured, judge);
 }
 
-function unable(): never {
+function unsupported(): never {
   throw new InvariantError("a program that only verifies takes no part in consensus");
 }
 
-class NoProtocol implements Protocol {
+class StubProtocol implements Protocol {
   readonly configured: Configured;
 
   readonly judge: Protocol["judge"];
@@ -29,19 +29,19 @@ class NoProtocol implements Protocol {
   }
 
   get genesisDigest(): never {
-    return unable();
+    return unsupported();
   }
   get rangeShape(): never {
-    return unable();
+    return unsupported();
   }
-  readonly participant = unable;
-  readonly readRecord = unable;
-  readonly batchOf = unable;
-  readonly isVouchedFor = unable;
-  readonly rangeOf = unable;
-  readonly rangeValue = unable;
-  readonly isEmptyRange = unable;
-  readonly verifyRange = unable;
-  readonly recordsFrame = unable;
-  readonly rangeFrame = unable;
+  readonly participant = unsupported;
+  readonly readRecord = unsupported;
+  readonly batchOf = unsupported;
+  readonly isVouchedFor = unsupported;
+  readonly rangeOf = unsupported;
+  readonly rangeValue = unsupported;
+  readonly isEmptyRange = unsupported;
+  readonly verifyRange = unsupported;
+  readonly recordsFrame = unsupported;
+  readonly rangeFrame = unsupported;
 }

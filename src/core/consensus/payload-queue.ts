@@ -8,10 +8,10 @@ import {
   segmentFrameBytes,
 } from "./segment.ts";
 
-/** Memory of a submission beside its segment: the ticket, and the request that waits for it. */
+/** Memory overhead of a submission, in bytes: the ticket, and the request that waits for it. */
 const submissionBytes = 512;
 
-/** FIFO queue of the payload for the next own blocks. */
+/** FIFO queue of the payload for this host's next blocks. */
 export class PayloadQueue {
   /** Bound: `pendingPayloadBytesMax`, counting 512 bytes more per submission; further ones get 503. */
   #items: Submission[] = [];
@@ -29,34 +29,34 @@ export class PayloadQueue {
   /** Appends a submission, which must fit a payload. */
   push(item: Submission): void {
     assert(fitsPayload(item.segment), "a submission fits a payload");
-    if (item.isNewest === true) this.#drop(item.segment.kind);
+    if (item.isNewest === true) this.#dropObsolete(item.segment.kind);
     this.#items.push(item);
     this.#bytes += segmentBytes(item.segment);
     this.#assertInvariants();
   }
 
-  /** Drops what a newer submission of the kind replaces. */
-  #drop(kind: number): void {
-    const isOld = ({ isNewest, segment }: Submission): boolean =>
+  /** Drops the submissions that a newer one of this kind replaces. */
+  #dropObsolete(kind: number): void {
+    const isObsolete = ({ isNewest, segment }: Submission): boolean =>
       isNewest === true && segment.kind === kind;
-    for (const item of this.#items.filter(isOld)) this.#bytes -= segmentBytes(item.segment);
-    this.#items = this.#items.filter((item) => !isOld(item));
+    for (const item of this.#items.filter(isObsolete)) this.#bytes -= segmentBytes(item.segment);
+    this.#items = this.#items.filter((item) => !isObsolete(item));
   }
 
   /**
-   * Puts the payload of own blocks that can no longer be ordered back to the front, in its old order. What was replaced
-   * in the meantime stays out, and so does what only another process with this host's key can have signed: a segment that
-   * is too long for {@link take}.
+   * Puts the payload of this host's blocks that can no longer be ordered back at the front, in its old order. It omits
+   * submissions that were replaced in the meantime, and segments that are too long for {@link take}, which only another
+   * process with this host's key can have signed.
    */
   unshift(items: readonly Submission[]): void {
     const kinds = new Set(
       this.#items.filter(({ isNewest }) => isNewest).map(({ segment }) => segment.kind),
     );
-    const back = items.filter(
+    const requeued = items.filter(
       ({ isNewest, segment }) => fitsPayload(segment) && (!isNewest || !kinds.has(segment.kind)),
     );
-    this.#items = [...back, ...this.#items];
-    for (const item of back) this.#bytes += segmentBytes(item.segment);
+    this.#items = [...requeued, ...this.#items];
+    for (const item of requeued) this.#bytes += segmentBytes(item.segment);
     this.#assertInvariants();
   }
 

@@ -15,20 +15,22 @@ export interface Configuration {
   readonly keys: readonly PublicKey[];
   /** Order time before the first batch, milliseconds. */
   readonly startMs: number;
-  /** Batches of earlier epochs, and of the group that this one split from. The first own batch has the next index. */
+  /**
+   * Number of batches in earlier epochs, and in the group that this one split from. This epoch continues from there.
+   */
   readonly batchesBefore: number;
 }
 
-/** A consensus algorithm (in the source: a message acceptance algorithm), as a genesis names it. */
+/** A consensus algorithm (BMS: a message acceptance algorithm), as a genesis names it. */
 export interface Algorithm {
   readonly name: string;
   /** Every kind of misbehaviour of which its writers can be convicted. */
   readonly misbehaviours: readonly MisbehaviourKind[];
-  /** Checks the parameters in a genesis. Faults: its own. */
+  /** Checks the parameters in a genesis. The algorithm defines the faults. */
   configure(parameters: unknown, budget: FaultBudget): Result<Configured>;
   /**
    * Configures the committee that is left after a split. Two or three writers cannot tolerate a Byzantine one: they
-   * stop when one fails, and stay safe as long as none cheats.
+   * stop when one fails, and stay safe as long as all are honest.
    */
   configureFraction(budget: FaultBudget): Result<Configured>;
 }
@@ -36,7 +38,7 @@ export interface Algorithm {
 /** An algorithm with checked parameters. */
 export interface Configured {
   readonly algorithm: Algorithm;
-  /** As the genesis has them. */
+  /** The parameters as they appear in the genesis. */
   readonly parameters: unknown;
   /**
    * Fits the parameters to `n` writers and the largest f that they tolerate. Faults: as {@link Algorithm.configure}.
@@ -51,38 +53,38 @@ export interface Configured {
 export interface Pacing {
   /** Longest time that this writer waits for a leader, milliseconds. */
   readonly leaderTimeoutMs: number;
-  /** Shortest time between two own proposals, milliseconds. */
+  /** Shortest time between two proposals of this writer, milliseconds. */
   readonly minRoundMs: number;
 }
 
 /**
- * Time for which a record that somebody names may still be on its way through others, milliseconds. `author`: the writer
- * that said it to all, if its name tells.
+ * Returns how long a referenced record may still be in transit through relays, milliseconds. `author`: the writer that
+ * broadcast it, if the record's name reveals that.
  */
 export type OnItsWay = (author?: Author) => number;
 
-/** What a writer starts with. */
+/** The dependencies and recovered state with which a writer starts. */
 export interface ParticipantParts {
   readonly author: Author;
   /** Signs with the writer's key of this configuration. */
   readonly sign: (message: Uint8Array) => Uint8Array;
   readonly verifier: Verifier;
   readonly pacing: Pacing;
-  /** Records of its log, in the order in which they were written. */
+  /** Records of its write-ahead log, in the order in which they were written. */
   readonly records: readonly LogRecord[];
-  /** The last `guard` that it recorded; 0 at first. */
+  /** Position of its last-signed record (`guard`); 0 at first. */
   readonly guard: number;
   /** False if guard and log may lack something that the writer signed. */
   readonly maySign: boolean;
   /** The writer joined a group that splits off. */
   readonly hasLeft: boolean;
-  /** Seeds the choice of peers to ask. Safety does not depend on it. */
+  /** Seeds the choice of peers for requests. Safety does not depend on it. */
   readonly seed: number;
-  /** Default: all that a writer says comes directly. */
+  /** Default: no frames are relayed. */
   readonly onItsWayMs?: OnItsWay;
 }
 
-/** Consecutive batches from some host's answer, with what certifies them. Opaque, and not verified yet. */
+/** Consecutive batches from a host's response, with what certifies them. Opaque, and not verified yet. */
 export type BatchRange = object;
 
 /** A certified batch, with the records that store it. */
@@ -99,48 +101,48 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
   readonly configured: Configured;
   /** The digest that the first batch names as its predecessor. */
   readonly genesisDigest: Digest;
-  participant(parts: ParticipantParts): Consensus;
+  participant(deps: ParticipantParts): Consensus;
 
-  // ── the log ──
+  // ── the write-ahead log ──
 
   /** Reads a record of the log. Faults: those of a damaged log. */
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord>;
   /** The batch that `record` completes, from its parts in order. It has no tickets. */
   batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch;
   /** False if the guard is ahead of the log, which then lost something that the writer signed. */
-  isVouchedFor(records: readonly LogRecord[], by: { guard: number; self: Author }): boolean;
+  isVouchedFor(records: readonly LogRecord[], signer: { guard: number; self: Author }): boolean;
 
-  // ── certified ranges: answers to followers and to hosts that lag ──
+  // ── certified ranges: responses to followers and to lagging hosts ──
 
   /** `certificate`: undefined where the last batch needs none (see {@link verifyRange}). Faults: unreadable records. */
   rangeOf(batches: readonly LoggedBatch[], certificate: Uint8Array | undefined): Result<Range>;
   rangeValue(range: Range): Value;
   readonly rangeShape: Shape<Range>;
-  /** What explains the order of the batches, without their payload. Absent if the algorithm does not show that. */
+  /** The data that explains the order of the batches, without their payload. Absent if the algorithm has none. */
   outlineOf?(range: Range): Value;
   isEmptyRange(range: Range): boolean;
   /**
    * Verifies the batches of a range that follow `after`: they form an unbroken chain, and at least one honest writer is
    * among those who endorsed its end. `until` is a batch that is known to be certified. Batches beyond it are ignored,
-   * and a range that ends with it needs no endorsement. Empty if the range has nothing new. Faults: of the host that
-   * answered.
+   * and a range that ends with it needs no endorsement. Empty if the range has nothing new. A fault blames the host
+   * that sent the range.
    */
   verifyRange(
     range: Range,
     after: BatchPoint,
-    by: { readonly verifier: Verifier; readonly until?: BatchPoint },
+    options: { readonly verifier: Verifier; readonly until?: BatchPoint },
   ): Result<{
     readonly batches: readonly CertifiedBatch[];
     readonly certificate: Certificate | undefined;
   }>;
 
-  // ── answers to peers' questions ──
+  // ── responses to peers' requests ──
 
   recordsFrame(records: readonly Uint8Array[]): Uint8Array;
   rangeFrame(range: Range): Uint8Array;
 
   // ── misbehaviour ──
 
-  /** Judges a proof. Pure: every host comes to the same answer, offline. Faults: NOT_PROVEN. */
+  /** Verifies a proof of misbehaviour. Pure: every host gets the same result, offline. Faults: NOT_PROVEN. */
   judge(proof: Proof, verifier: Verifier): Result<Finding>;
 }

@@ -1,11 +1,14 @@
-/** Identifies a log record by its place in the algorithm's sequence (a round, a sequence number) and its digest. */
+/** Identifies a log record by its position in the algorithm's sequence and by its digest. */
 export interface RecordName {
+  /** The position: a round or a sequence number. */
   readonly place: number;
   /** Hexadecimal, 64 digits. */
   readonly digest: string;
 }
 
-/** A record of a writer's log. Only the algorithm reads its bytes; the log indexes it by the other fields. */
+/**
+ * A record of a writer's write-ahead log. Only the algorithm reads its bytes; the log indexes it by the other fields.
+ */
 export interface LogRecord {
   /** The algorithm's number for records of this kind, 1…255. */
   readonly type: number;

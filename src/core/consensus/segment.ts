@@ -22,14 +22,14 @@ export function protocolMessageCount(segment: Segment): number {
   return segment.kind === 0 ? 0 : messageCount(segment);
 }
 
-/** Bytes of an encoded payload beside its segments, at most. */
+/** Maximum framing overhead of an encoded payload, in bytes. */
 export const payloadFrameBytes = 64;
-/** Bytes of an encoded segment beside its lengths and data, at most. */
+/** Maximum framing overhead of an encoded segment, in bytes. */
 export const segmentFrameBytes = 16;
 assert(
   payloadFrameBytes + segmentFrameBytes + 4 + limits.protocolMessageBytesMax <=
     limits.payloadBytesMax,
-  "a payload has room for the longest message",
+  "a payload can hold the longest message",
 );
 
 /** Whether a payload can hold the segment, alone if need be. */
@@ -40,13 +40,13 @@ export function fitsPayload(segment: Segment): boolean {
   );
 }
 
-/** Bytes of a segment in an encoded payload, at most. */
+/** Maximum size of a segment in an encoded payload, in bytes. */
 export function segmentBytes(segment: Segment): number {
   return segment.lengths.length + segment.data.length + segmentFrameBytes;
 }
 
 /** Longest message of a kind, bytes. Plain application messages (kind 0) have a limit of their own. */
-function messageBytesMaxOf(kind: number): number {
+function messageBytesMaxFor(kind: number): number {
   return kind === 0 ? limits.messageBytesMax : limits.protocolMessageBytesMax;
 }
 
@@ -55,7 +55,7 @@ export function segmentOf(kind: number, messages: readonly Uint8Array[]): Segmen
   const lengths = new Uint8Array(messages.length * 4);
   const view = new DataView(lengths.buffer);
   for (const [i, message] of messages.entries()) {
-    assert(message.length <= messageBytesMaxOf(kind), "a message is within its size limit");
+    assert(message.length <= messageBytesMaxFor(kind), "a message is within its size limit");
     view.setUint32(4 * i, message.length, true);
   }
   return { kind, lengths, data: concatBytes(messages) };
@@ -68,18 +68,18 @@ export function* messagesOf(segment: Segment): Generator<Uint8Array> {
     segment.lengths.byteOffset,
     segment.lengths.byteLength,
   );
-  let at = 0;
+  let offset = 0;
   for (let i = 0; i < segment.lengths.length; i += 4) {
     const length = view.getUint32(i, true);
-    yield segment.data.subarray(at, at + length);
-    at += length;
+    yield segment.data.subarray(offset, offset + length);
+    offset += length;
   }
-  assert(at === segment.data.length, "the lengths add up to the data");
+  assert(offset === segment.data.length, "the lengths add up to the data");
 }
 
 /** Total length of the messages, or −1 if one exceeds the limit of its kind. */
 function sumOfLengths(kind: number, lengths: Uint8Array): number {
-  const bytesMax = messageBytesMaxOf(kind);
+  const bytesMax = messageBytesMaxFor(kind);
   const view = new DataView(lengths.buffer, lengths.byteOffset, lengths.byteLength);
   let sum = 0;
   for (let i = 0; i < lengths.length; i += 4) {
@@ -108,9 +108,9 @@ export const segmentShape: Shape<Segment> = (value, what) => {
 /** Bounds the number of protocol messages: each costs every host work, while kind 0 is opaque and cheap. */
 const payloadShape: Shape<readonly Segment[]> = (value, what) => {
   const segments = list(segmentShape, limits.segmentsMax)(value, what);
-  let others = 0;
-  for (const segment of segments) others += protocolMessageCount(segment);
-  require(others <=
+  let protocolMessages = 0;
+  for (const segment of segments) protocolMessages += protocolMessageCount(segment);
+  require(protocolMessages <=
     limits.protocolMessagesMax, `${what} holds at most ${limits.protocolMessagesMax} protocol messages`);
   return segments;
 };
@@ -119,7 +119,7 @@ const payloadShape: Shape<readonly Segment[]> = (value, what) => {
 const payloadItemsMax = 1 + 4 * limits.segmentsMax;
 assert(payloadItemsMax <= limits.decodeItemsMax, "a decoder takes the fullest payload");
 
-/** Reads a payload of any origin. One with more items than a valid payload can have is not decoded any further. */
+/** Reads an untrusted payload. Decoding stops once there are more items than a valid payload can have. */
 export function readPayload(payload: Uint8Array): Result<readonly Segment[]> {
   return read(payload, payloadShape, "payload", payloadItemsMax);
 }
@@ -129,7 +129,7 @@ export function segmentValue(segment: Segment): Value {
   return [segment.kind, segment.lengths, segment.data];
 }
 
-/** Encodes the payload of an own block. */
+/** Encodes the payload of one of this host's blocks. */
 export function encodePayload(segments: readonly Segment[]): Uint8Array {
   const payload = encode(segments.map(segmentValue));
   assert(payload.length <= limits.payloadBytesMax, "a payload is within its size limit");

@@ -1,11 +1,11 @@
 import { assert } from "../base/index.ts";
 
-/** Measures for how long no batch was accepted although something waits to be ordered. */
+/** Measures how long no batch has been accepted although payload is waiting to be ordered. */
 export class Stall {
   #index = -1;
   #sinceMs: number | undefined;
 
-  /** Takes the state after each input, at a time of the steady clock. */
+  /** Records the state after each input. `atMs` is by the monotonic clock. */
   see(state: { readonly lastCommit: number; readonly isWanted: boolean }, atMs: number): void {
     assert(state.lastCommit >= this.#index, "accepted batches stay accepted");
     if (state.lastCommit !== this.#index || !state.isWanted) this.#sinceMs = undefined;
@@ -13,12 +13,12 @@ export class Stall {
     if (state.isWanted) this.#sinceMs ??= atMs;
   }
 
-  /** Start of the stall on the steady clock; `undefined` while batches are accepted or nothing waits. */
+  /** Start of the stall by the monotonic clock; `undefined` while batches are accepted or no payload is waiting. */
   get sinceMs(): number | undefined {
     return this.#sinceMs;
   }
 
-  /** Duration of the stall, milliseconds; 0 while batches are accepted or nothing waits. */
+  /** Duration of the stall, milliseconds; 0 while batches are accepted or no payload is waiting. */
   forMs(atMs: number): number {
     return this.#sinceMs === undefined ? 0 : Math.max(0, atMs - this.#sinceMs);
   }

@@ -17,7 +17,7 @@ import {
 import { sha256Bytes } from "./digest.ts";
 import type { Signer, Verifier } from "./signature.ts";
 
-/** Size and root of a log (C2SP tlog-checkpoint): `size` in leaves, `root` 32 bytes. */
+/** Size and root of a transparency log (C2SP tlog-checkpoint): `size` in leaves, `root` 32 bytes. */
 export interface Checkpoint {
   readonly origin: string;
   /** Epoch of the committee that cosigns it. An extension line names it, except for epoch 0. */
@@ -61,12 +61,12 @@ function keyId(cosigner: Cosigner): Uint8Array {
 /** Cosigns a checkpoint (C2SP tlog-cosignature, Ed25519 v1). */
 export function cosign(
   checkpoint: Checkpoint,
-  by: { readonly name: string; readonly signer: Signer; readonly timeS: number },
+  options: { readonly name: string; readonly signer: Signer; readonly timeS: number },
 ): Cosignature {
   return {
-    name: by.name,
-    timeS: by.timeS,
-    signature: by.signer.sign(cosignedBytes(checkpoint, by.timeS)),
+    name: options.name,
+    timeS: options.timeS,
+    signature: options.signer.sign(cosignedBytes(checkpoint, options.timeS)),
   };
 }
 
@@ -74,18 +74,18 @@ export function cosign(
 export function verifyCosignature(
   checkpoint: Checkpoint,
   cosignature: Cosignature,
-  by: { readonly cosigner: Cosigner; readonly verifier: Verifier },
+  options: { readonly cosigner: Cosigner; readonly verifier: Verifier },
 ): boolean {
-  if (by.cosigner.name !== cosignature.name) return false;
+  if (options.cosigner.name !== cosignature.name) return false;
   const message = cosignedBytes(checkpoint, cosignature.timeS);
-  return by.verifier.verify(by.cosigner.key, message, cosignature.signature);
+  return options.verifier.verify(options.cosigner.key, message, cosignature.signature);
 }
 
 /** Longest line of one cosignature, in characters: a name of at most 87, and 76 bytes in base64. */
 const signatureLineMax = 256;
 assert(
   limits.committeeWritersMax * signatureLineMax < limits.noteBytesMax,
-  "a note has room for the cosignatures of the largest committee",
+  "a note can hold the cosignatures of the largest committee",
 );
 
 /** Writes a checkpoint as a C2SP signed note: body, empty line, one line per cosignature. Omits unknown cosigners. */
@@ -118,41 +118,44 @@ export function readNote(
   note: string,
 ): Result<{ readonly checkpoint: Checkpoint; readonly lines: readonly NoteLine[] }> {
   if (note.length > limits.noteBytesMax) return fail("MALFORMED_NOTE", "the note is too long");
-  const gap = note.indexOf("\n\n");
-  if (gap < 0 || !note.endsWith("\n"))
+  const separator = note.indexOf("\n\n");
+  if (separator < 0 || !note.endsWith("\n"))
     return fail("MALFORMED_NOTE", "no empty line between body and signatures");
-  const [origin, sizeText, rootText, ...extensions] = note.slice(0, gap).split("\n");
-  const epoch = epochIn(extensions);
+  const [origin, sizeText, rootText, ...extensions] = note.slice(0, separator).split("\n");
+  const epoch = parseEpoch(extensions);
   if (!origin || sizeText === undefined || rootText === undefined || epoch === undefined) {
-    return fail("MALFORMED_NOTE", "the body is origin, size, root, and perhaps the epoch");
+    return fail(
+      "MALFORMED_NOTE",
+      "the body must consist of origin, size, root and an optional epoch",
+    );
   }
   const root = fromBase64(rootText);
   const size = Number(sizeText);
   if (!/^(0|[1-9][0-9]{0,15})$/.test(sizeText) || !Number.isSafeInteger(size)) {
-    return fail("MALFORMED_NOTE", "the size is a decimal number");
+    return fail("MALFORMED_NOTE", "the size must be a decimal number");
   }
-  if (root?.length !== 32) return fail("MALFORMED_NOTE", "the root is 32 bytes of base64");
-  const lines = linesOf(note.slice(gap + 2, -1));
+  if (root?.length !== 32) return fail("MALFORMED_NOTE", "the root must be 32 bytes in base64");
+  const lines = parseSignatureLines(note.slice(separator + 2, -1));
   return lines.ok ? ok({ checkpoint: { origin, epoch, size, root }, lines: lines.value }) : lines;
 }
 
 assert(limits.epochsMax < 10 ** 9, "a note can name every epoch in nine digits");
 
-/** Reads the epoch from at most one line, in one form only: a checkpoint must have one text, so that notes compare. */
-function epochIn(extensions: readonly string[]): number | undefined {
+/** Reads the epoch from at most one extension line. Only one form is valid, so equal checkpoints have equal text. */
+function parseEpoch(extensions: readonly string[]): number | undefined {
   if (extensions.length === 0) return 0;
   const [, digits] = /^epoch ([1-9][0-9]{0,8})$/.exec(extensions[0] ?? "") ?? [];
   return digits === undefined || extensions.length > 1 ? undefined : Number(digits);
 }
 
-function linesOf(text: string): Result<readonly NoteLine[]> {
+function parseSignatureLines(text: string): Result<readonly NoteLine[]> {
   const lines: NoteLine[] = [];
   for (const line of text.split("\n")) {
     const [, name, blobText] = signatureLine.exec(line) ?? [];
     const blob = blobText === undefined ? undefined : fromBase64(blobText);
     if (name === undefined || blob === undefined)
-      return fail("MALFORMED_NOTE", "a line after the body is no signature");
-    lines.push(...cosignatureOf(name, blob));
+      return fail("MALFORMED_NOTE", "a line after the body is not a signature");
+    lines.push(...parseCosignature(name, blob));
   }
   return ok(lines);
 }
@@ -169,7 +172,7 @@ export interface NoteLine {
 const cosignedTimeSMax = 2 ** 48 - 1;
 
 /** Returns the cosignature in a line; none if the signature is of another kind. */
-function cosignatureOf(name: string, blob: Uint8Array): NoteLine[] {
+function parseCosignature(name: string, blob: Uint8Array): NoteLine[] {
   if (blob.length !== 76) return [];
   const timeS = readBigEndian(blob.subarray(4, 12));
   if (timeS > cosignedTimeSMax) return [];
@@ -178,12 +181,12 @@ function cosignatureOf(name: string, blob: Uint8Array): NoteLine[] {
 
 /**
  * Returns the lease of a note whose cosignatures were all verified, one per cosigner: see {@link CertifiedCheckpoint}.
- * 0 if they are no quorum.
+ * Returns 0 if they do not form a quorum.
  */
 export function leaseOf(note: string, quorum: number): number {
   assert(quorum > 0, "a quorum has writers");
-  const read = readNote(note);
-  const times = read.ok ? read.value.lines.map(({ timeS }) => timeS) : [];
+  const parsed = readNote(note);
+  const times = parsed.ok ? parsed.value.lines.map(({ timeS }) => timeS) : [];
   return times.sort((a, b) => b - a)[quorum - 1] ?? 0;
 }
 
@@ -222,11 +225,14 @@ export function verifyNote(
   if (checkpoint.origin !== expected.origin) {
     return fail(
       "WRONG_ORIGIN",
-      `the checkpoint is of ${checkpoint.origin}, not of ${expected.origin}`,
+      `the checkpoint belongs to ${checkpoint.origin}, not to ${expected.origin}`,
     );
   }
   if (checkpoint.epoch !== expected.epoch)
-    return fail("OTHER_EPOCH", `of epoch ${checkpoint.epoch}, not of ${expected.epoch}`);
+    return fail(
+      "OTHER_EPOCH",
+      `the checkpoint belongs to epoch ${checkpoint.epoch}, not to epoch ${expected.epoch}`,
+    );
   const valid = new Map<string, Cosignature>();
   for (const line of lines) {
     const cosigner = expected.cosigners.find((known) => known.name === line.name);

@@ -18,25 +18,25 @@ export function sha256Bytes(...parts: readonly Uint8Array[]): Uint8Array {
   return fromHex(sha256OfAll(parts));
 }
 
-/** Where short parts are joined, which costs less than a hash object. */
-const room = new Uint8Array(4096);
+/** Scratch buffer for joining short parts, which costs less than a hash object. */
+const scratch = new Uint8Array(4096);
 
 function sha256OfAll(parts: readonly Uint8Array[]): Digest {
   let length = 0;
   for (const part of parts) length += part.length;
-  if (length > room.length) {
+  if (length > scratch.length) {
     const state = createHash("sha256");
     for (const part of parts) state.update(part);
     return state.digest("hex") as Digest;
   }
-  let at = 0;
+  let offset = 0;
   for (const part of parts) {
-    room.set(part, at);
-    at += part.length;
+    scratch.set(part, offset);
+    offset += part.length;
   }
-  const digest = sha256(room.subarray(0, length));
+  const digest = sha256(scratch.subarray(0, length));
   // The parts may be secret.
-  room.fill(0, 0, length);
+  scratch.fill(0, 0, length);
   return digest;
 }
 

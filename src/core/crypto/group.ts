@@ -5,8 +5,8 @@ import { assert, fromHex, type PublicKey, utf8 } from "../base/index.ts";
 import { sha512Half } from "./digest.ts";
 
 /**
- * The group in which secrets are shared so that others can check it: the multiples of 8 times the base point of Ed25519.
- * Their number is prime. An Ed25519 key x·B stands for x times the generator 8·B.
+ * The group for verifiable secret sharing: the prime-order subgroup of Ed25519, with the generator 8·B. An Ed25519 key
+ * x·B represents x times that generator.
  */
 const { Point } = ed25519;
 const { Fn } = Point;
@@ -16,26 +16,26 @@ export type Element = EdwardsPoint;
 
 const cofactor = 8n;
 
-/** An element, and how often it is taken. */
-export type Multiple = readonly [element: Element, times: bigint];
+/** One term of a multi-scalar multiplication. */
+export type Multiple = readonly [element: Element, scalar: bigint];
 
-/** Arithmetic with the numbers by which elements are multiplied. */
+/** Arithmetic in the scalar field. */
 export const scalars = {
   add: (a: bigint, b: bigint): bigint => Fn.add(a, b),
   subtract: (a: bigint, b: bigint): bigint => Fn.sub(a, b),
   multiply: (a: bigint, b: bigint): bigint => Fn.mul(a, b),
   divide: (a: bigint, b: bigint): bigint => Fn.mul(a, Fn.inv(b)),
-  /** Reads any bytes as a number. With 64 random ones, each number is as likely as any other. */
+  /** Reduces little-endian bytes to a scalar. 64 random bytes give a uniformly distributed one. */
   from: (bytes: Uint8Array): bigint =>
     Fn.create(bytes.reduceRight((sum, byte) => sum * 256n + BigInt(byte), 0n)),
-  /** Writes 32 bytes. */
+  /** Encodes a scalar in 32 bytes. */
   write: (scalar: bigint): Uint8Array => Fn.toBytes(scalar),
 } as const;
 
-/** All other elements are multiples of this one. */
+/** The generator, 8·B. */
 export const groupGenerator: Element = Point.BASE.clearCofactor();
 
-/** Reads an element of any origin; `undefined` if the bytes are none. */
+/** Decodes an untrusted element and clears its cofactor; `undefined` if the bytes are not a point. */
 export function readElement(bytes: Uint8Array): Element | undefined {
   try {
     return Point.fromBytes(bytes).clearCofactor();
@@ -44,68 +44,70 @@ export function readElement(bytes: Uint8Array): Element | undefined {
   }
 }
 
-const eighth = Fn.inv(cofactor);
+const inverseCofactor = Fn.inv(cofactor);
 
-/** Writes 32 bytes, the same for equal elements. */
+/** Encodes an element in 32 bytes. Equal elements have equal encodings. */
 export function writeElement(element: Element): Uint8Array {
-  return element.multiplyUnsafe(eighth).toBytes();
+  return element.multiplyUnsafe(inverseCofactor).toBytes();
 }
 
-/** Writes a secret multiple of the generator, in half of the time of computing and writing it. */
-export function writeMultiple(times: bigint): Uint8Array {
-  return (times === 0n ? Point.ZERO : Point.BASE.multiply(times)).toBytes();
+/** Encodes a secret scalar times the generator, in half the time of computing the element and encoding it. */
+export function writeMultiple(scalar: bigint): Uint8Array {
+  return (scalar === 0n ? Point.ZERO : Point.BASE.multiply(scalar)).toBytes();
 }
 
-/** Writes the {@link publicSum} of multiples, faster than that and {@link writeElement}. */
-export function writeSum(multiples: readonly Multiple[]): Uint8Array {
-  return publicSum(multiples.map(([element, times]) => [element, Fn.mul(times, eighth)])).toBytes();
+/** Encodes the {@link publicSum} of the terms, faster than calling it and {@link writeElement}. */
+export function writeSum(terms: readonly Multiple[]): Uint8Array {
+  return publicSum(
+    terms.map(([element, scalar]) => [element, Fn.mul(scalar, inverseCofactor)]),
+  ).toBytes();
 }
 
-/** The element that an Ed25519 key stands for; `undefined` for keys that prove nothing. */
+/** The element that an Ed25519 key represents; `undefined` for malformed and small-order keys. */
 export function elementOfKey(key: PublicKey): Element | undefined {
   const element = readElement(fromHex(key));
   return element?.is0() === true ? undefined : element;
 }
 
-/** The number behind the key with this seed: its element is so many times the generator. */
+/** The private scalar of the Ed25519 key with this seed. The key's element is this scalar times the generator. */
 export function scalarOfSeed(seed: Uint8Array): bigint {
   return ed25519.utils.getExtendedPublicKey(seed).scalar;
 }
 
-/** Sums up multiples of elements. It takes longer for some numbers than for others, so they must not be secret. */
-export function publicSum(multiples: readonly Multiple[]): Element {
-  const counted = multiples.filter(([element, times]) => times !== 0n && !element.is0());
+/** Variable-time multi-scalar multiplication. The scalars must not be secret. */
+export function publicSum(terms: readonly Multiple[]): Element {
+  const nonZero = terms.filter(([element, scalar]) => scalar !== 0n && !element.is0());
   return mulAddUnsafe(
     Point,
-    counted.map(([element]) => element),
-    counted.map(([, times]) => times),
+    nonZero.map(([element]) => element),
+    nonZero.map(([, scalar]) => scalar),
   );
 }
 
-/** Sums up secret multiples of elements. */
-export function secretSum(multiples: readonly Multiple[]): Element {
-  return multiples.reduce(
-    (sum, [element, times]) => (times === 0n ? sum : sum.add(secretMultiple(element, times))),
+/** Multi-scalar multiplication for secret scalars. */
+export function secretSum(terms: readonly Multiple[]): Element {
+  return terms.reduce(
+    (sum, [element, scalar]) => (scalar === 0n ? sum : sum.add(secretMultiple(element, scalar))),
     Point.ZERO,
   );
 }
 
-/** For the base point, the library has a table. */
-function secretMultiple(element: Element, times: bigint): Element {
+/** Uses the library's precomputed table for the base point. */
+function secretMultiple(element: Element, scalar: bigint): Element {
   return element === groupGenerator
-    ? Point.BASE.multiply(Fn.mul(times, cofactor))
-    : element.multiply(times);
+    ? Point.BASE.multiply(Fn.mul(scalar, cofactor))
+    : element.multiply(scalar);
 }
 
-/** A number that nobody could choose: it follows from everything that it is about. */
-export function challenge(...about: readonly Uint8Array[]): bigint {
-  const number = scalars.from(sha512Half(domain, ...about).subarray(0, challengeBytes));
-  assert(number < 1n << BigInt(8 * challengeBytes), "a challenge is short");
-  return number;
+/** Returns a Fiat–Shamir challenge: a scalar hashed from the whole transcript, so that the prover cannot choose it. */
+export function challenge(...transcript: readonly Uint8Array[]): bigint {
+  const scalar = scalars.from(sha512Half(domain, ...transcript).subarray(0, challengeBytes));
+  assert(scalar < 1n << BigInt(8 * challengeBytes), "a challenge is short");
+  return scalar;
 }
 
-/** Length of a challenge, in bytes: nobody can try so many. */
+/** Length of a challenge, in bytes: too long for a brute-force search. */
 export const challengeBytes = 16;
 
-/** Keeps answers apart from signatures by the same keys. */
+/** Domain separation between proofs and signatures made with the same keys. */
 const domain = utf8("smalti/proof/v1\n");

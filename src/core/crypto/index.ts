@@ -1,3 +1,11 @@
+/**
+ * Cryptographic building blocks. Read `digest.ts` first: every hash and signature is domain-separated by a `Kind`.
+ *
+ * `signature.ts` has the Ed25519 `Signer` and `Verifier`, `merkle.ts` the transparency log of RFC 6962 with its proofs,
+ * and `checkpoint.ts` the C2SP checkpoints that writers cosign. `signed-body.ts` encodes proofs of double signing.
+ * `group.ts` has the scalar and group arithmetic for secret sharing.
+ */
+
 export {
   type CertifiedCheckpoint,
   type Checkpoint,

@@ -33,7 +33,7 @@ export interface StoredHash {
 }
 
 /** Returns the number of complete subtrees in a log of `size` leaves: one for each 1 in its binary form. */
-function subtreesIn(size: number): number {
+function subtreeCount(size: number): number {
   let count = 0;
   for (let rest = size; rest > 0; rest = Math.floor(rest / 2)) count += rest % 2;
   return count;
@@ -54,13 +54,16 @@ export function append(
     stored.push({ level, index, hash });
   }
   hashes.push(hash);
-  assert(hashes.length === subtreesIn(frontier.size + 1), "each complete subtree has one hash");
+  assert(hashes.length === subtreeCount(frontier.size + 1), "each complete subtree has one hash");
   return { frontier: { size: frontier.size + 1, hashes }, stored };
 }
 
 /** Root of the log (MTH of RFC 6962). That of the empty log is the hash of no bytes. */
 export function rootOf(frontier: Frontier): Uint8Array {
-  assert(frontier.hashes.length === subtreesIn(frontier.size), "the hashes are those of the size");
+  assert(
+    frontier.hashes.length === subtreeCount(frontier.size),
+    "the hashes are those of the size",
+  );
   if (frontier.size === 0) return sha256Bytes(new Uint8Array(0));
   let root: Uint8Array | undefined;
   for (let i = frontier.hashes.length - 1; i >= 0; i--) {
@@ -85,7 +88,7 @@ function rangeHash(start: number, end: number, read: HashReader): Uint8Array {
 }
 
 /** Returns the largest power of two below `size`. */
-function splitOf(size: number): number {
+function splitPoint(size: number): number {
   const split = 2 ** Math.ceil(Math.log2(size) - 1);
   assert(split < size && 2 * split >= size, "a split is the largest power of two below");
   return split;
@@ -98,7 +101,7 @@ export function inclusionProof(index: number, size: number, read: HashReader): U
   let start = 0;
   let end = size;
   while (end - start > 1) {
-    const split = start + splitOf(end - start);
+    const split = start + splitPoint(end - start);
     if (index < split) {
       path.push(rangeHash(split, end, read));
       end = split;
@@ -151,19 +154,19 @@ export function rootAbove(
 export function consistencyProof(from: number, to: number, read: HashReader): Uint8Array[] {
   assert(from > 0 && from <= to, "the older size is in the log");
   const path: Uint8Array[] = [];
-  let [start, end, whole] = [0, to, true];
+  let [start, end, isWholeSubtree] = [0, to, true];
   while (from !== end) {
-    const split = start + splitOf(end - start);
+    const split = start + splitPoint(end - start);
     if (from <= split) {
       path.push(rangeHash(split, end, read));
       end = split;
     } else {
       path.push(rangeHash(start, split, read));
       start = split;
-      whole = false;
+      isWholeSubtree = false;
     }
   }
-  if (!whole) path.push(rangeHash(start, end, read));
+  if (!isWholeSubtree) path.push(rangeHash(start, end, read));
   assert(2 ** (path.length - 2) < to, "a proof has one hash more than levels at most");
   return path.reverse();
 }

@@ -23,7 +23,7 @@ function base64url(bytes: Uint8Array): string {
   return toBase64(bytes).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-/** Encodings of the points of small order. A signature by such a key proves nothing. Bound: constant: 14 keys. */
+/** Encodings of the points of small order. A signature by such a key proves nothing. Bound: these 14 constants. */
 const smallOrderKeys: ReadonlySet<string> = new Set([
   `01${"00".repeat(31)}`,
   `01${"00".repeat(30)}80`,
@@ -43,7 +43,7 @@ const smallOrderKeys: ReadonlySet<string> = new Set([
 assert(smallOrderKeys.size === 14, "every encoding of small order is listed once");
 assert([...smallOrderKeys].every(isPublicKey), "every encoding of small order has a key's form");
 
-/** Whether a genesis or a policy may contain the key: it is no point of small order. */
+/** Whether a genesis or a policy may contain the key: it is not a point of small order. */
 export function isSoundKey(key: PublicKey): boolean {
   return !smallOrderKeys.has(key);
 }

@@ -7,7 +7,7 @@ export interface SignedBody {
   readonly signature: Uint8Array;
 }
 
-/** Two signatures of one host where it may give only one, such as on two blocks of one slot. */
+/** Two signatures by one host where it may sign only once, such as on two blocks of one slot: an equivocation. */
 export interface SignedTwins {
   readonly first: SignedBody;
   readonly second: SignedBody;

@@ -9,8 +9,8 @@ import type { RoundClock } from "./pacing.ts";
 import type { Tips } from "./tips.ts";
 import type { WaitingRoom } from "./waiting-room.ts";
 
-interface AdmissionParts {
-  /** Writers of the committee. */
+interface AdmissionDeps {
+  /** Number of writers in the committee. */
   readonly n: number;
   readonly graph: Graph<Entry>;
   readonly waiting: WaitingRoom;
@@ -20,7 +20,7 @@ interface AdmissionParts {
   readonly ordering: Ordering;
 }
 
-/** The verdict on a block. Without a `code` it is accepted. `rival` is the twin because of which it is refused. */
+/** The verdict on a block. Without a `code` it is accepted. `twin` is the conflicting block that caused a refusal. */
 export interface Admitted {
   readonly code?: DropCode;
   readonly rival?: VerifiedBlock;
@@ -31,86 +31,88 @@ export interface Admitted {
  * differ without affecting the order.
  */
 export class Admission {
-  readonly #parts: AdmissionParts;
+  readonly #deps: AdmissionDeps;
 
-  constructor(parts: AdmissionParts) {
-    this.#parts = parts;
+  constructor(deps: AdmissionDeps) {
+    this.#deps = deps;
   }
 
-  judge(block: VerifiedBlock, how: "pushed" | "fetched"): Admitted {
-    const { graph, waiting, clock, ordering } = this.#parts;
+  judge(block: VerifiedBlock, delivery: "pushed" | "fetched"): Admitted {
+    const { graph, waiting: suspended, clock, ordering } = this.#deps;
     const key = refKey(block.ref);
     assert(ordering.violation === undefined, "a halted host accepts no blocks");
     if (block.ref.round <= ordering.horizon) return { code: "BELOW_HORIZON" };
-    if (graph.get(key) !== undefined || waiting.has(key)) return { code: "DUPLICATE" };
+    if (graph.get(key) !== undefined || suspended.has(key)) return { code: "DUPLICATE" };
     if (this.#lag > limits.commitLagMax) return { code: "COMMIT_LAG" };
     // The order needs a twin that another author's block references. A reference by its own author does not count.
     if (!this.#isNeededByOthers(block.ref)) {
-      const rival = this.#rivalOf(block.ref);
-      if (rival !== undefined) return { code: "TWIN_PUSHED", rival };
+      const twin = this.#blockInSlot(block.ref);
+      if (twin !== undefined) return { code: "TWIN_PUSHED", rival: twin };
       if (this.#descendsFromRefused(block)) return { code: "ON_REFUSED" };
     }
-    if (how === "fetched" || waiting.isWanted(block.ref)) return {};
-    // A pushed block far ahead of the round clock would stay for good: no horizon reaches it (pitfall 2).
+    if (delivery === "fetched" || suspended.isWanted(block.ref)) return {};
+    // A pushed block far ahead of the round clock would stay permanently: no horizon reaches it (pitfall 2).
     const isFar = block.ref.round > clock.round + limits.roundsAheadMax;
     return isFar ? { code: "FAR_FUTURE" } : {};
   }
 
-  /** Commits that this host is behind an honest writer, at least; negative if it is ahead. */
+  /** Lower bound on the commits that this host is behind an honest writer; negative if it is ahead. */
   get #lag(): number {
-    const { votes, ordering } = this.#parts;
+    const { votes, ordering } = this.#deps;
     return votes.endorsedIndex - ordering.last.index;
   }
 
   /**
-   * Whether a waiting block of another author descends from `ref`. If another writer only advertises it, that counts
-   * while the slot has fewer than n blocks: a cheater can show each writer a different twin.
+   * Whether a suspended block of another author descends from `ref`. If another writer only advertises it, that counts
+   * while the slot has fewer than n blocks: a Byzantine writer can send each writer a different twin.
    */
   #isNeededByOthers(ref: Ref): boolean {
-    const { waiting, graph, n } = this.#parts;
-    const wanted = waiting.wantedByOthers(ref);
-    if (wanted !== "name") return wanted === "block";
+    const { waiting: suspended, graph, n } = this.#deps;
+    const dependency = suspended.wantedByOthers(ref);
+    if (dependency !== "name") return dependency === "block";
     return graph.atSlot(ref.round, ref.author).length < n;
   }
 
   /** Returns a block of the slot. Twins are refused when pushed, and kept when others reference them (pitfall 3). */
-  #rivalOf({ round, author }: Ref): VerifiedBlock | undefined {
-    const { graph, waiting } = this.#parts;
-    return graph.atSlot(round, author)[0]?.block ?? waiting.blockAtSlot(round, author);
+  #blockInSlot({ round, author }: Ref): VerifiedBlock | undefined {
+    const { graph, waiting: suspended } = this.#deps;
+    return graph.atSlot(round, author)[0]?.block ?? suspended.blockAtSlot(round, author);
   }
 
   /**
-   * Whether the author's previous block was refused: this one would wait for it in vain. A refused parent by another
-   * author does not count: the order needs it, so it is fetched.
+   * Whether the author's previous block was refused, so that this one would stay suspended forever. A refused parent by
+   * another author does not count: the order needs it, so it is fetched.
    */
   #descendsFromRefused({ ref, header }: VerifiedBlock): boolean {
-    const { waiting } = this.#parts;
-    const lacks = (parent: Ref): boolean => this.isMissing(parent);
+    const { waiting: suspended } = this.#deps;
+    const isMissing = (parent: Ref): boolean => this.isMissing(parent);
     const isOwn = (parent: Ref): boolean => parent.author === ref.author;
-    return header.parents.some((p) => isOwn(p) && lacks(p) && waiting.isRefused(p, lacks));
+    return header.parents.some(
+      (p) => isOwn(p) && isMissing(p) && suspended.isRefused(p, isMissing),
+    );
   }
 
-  /** Whether `ref` is missing: a block that references it has to wait. */
+  /** Whether `ref` is missing: a block that references it is suspended. */
   isMissing(ref: Ref): boolean {
-    const { graph, ordering } = this.#parts;
+    const { graph, ordering } = this.#deps;
     return ref.round > ordering.horizon && ref.round > 0 && graph.get(refKey(ref)) === undefined;
   }
 
   /** Returns the blocks to fetch: those that peers reference or advertise, and the tips that this host dropped. */
   missing(): Ref[] {
-    const { waiting, tips } = this.#parts;
-    return [...waiting.missing(), ...tips.all.filter((ref) => this.#isTipWanted(ref))];
+    const { waiting: suspended, tips } = this.#deps;
+    return [...suspended.missing(), ...tips.all.filter((ref) => this.#isTipWanted(ref))];
   }
 
   /** Whether this host fetches `ref`. */
   isWanted(ref: Ref): boolean {
-    return this.#parts.waiting.isWanted(ref) || this.#isTipWanted(ref);
+    return this.#deps.waiting.isWanted(ref) || this.#isTipWanted(ref);
   }
 
   #isTipWanted(ref: Ref): boolean {
-    const { tips, ordering, graph, waiting } = this.#parts;
+    const { tips, ordering, graph, waiting: suspended } = this.#deps;
     if (!tips.has(ref) || this.#lag > limits.commitLagMax) return false;
     const key = refKey(ref);
-    return ref.round > ordering.horizon && graph.get(key) === undefined && !waiting.has(key);
+    return ref.round > ordering.horizon && graph.get(key) === undefined && !suspended.has(key);
   }
 }

@@ -5,24 +5,26 @@ import { type Ref, refKey } from "./block.ts";
 import type { DagMachine } from "./machine.ts";
 import type { DagMessage } from "./messages.ts";
 
-interface Question {
+interface PeerRequest {
   readonly peer: Author;
   readonly message: DagMessage;
 }
 
 assert(
   limits.inventoryRefsMax >= limits.committeeWritersMax,
-  "an inventory has room for a round of all writers",
+  "an inventory can hold a round of all writers",
 );
 
-/** Decides what a writer asks of which peer: missing blocks by name, commits that it lags behind, and inventories. */
+/** Decides what a writer requests from which peer: missing blocks, commits for catch-up, and inventories. */
 export class Asking {
   readonly gaps: MissingRecords<Ref>;
   readonly stateTransfer: StateTransfer;
   readonly antiEntropy: AntiEntropy = new AntiEntropy();
 
-  constructor(random: Prng, onItsWayMs: OnItsWay = () => 0) {
-    this.gaps = new MissingRecords(random, refKey, { graceMs: ({ author }) => onItsWayMs(author) });
+  constructor(random: Prng, inTransitMs: OnItsWay = () => 0) {
+    this.gaps = new MissingRecords(random, refKey, {
+      graceMs: ({ author }) => inTransitMs(author),
+    });
     this.stateTransfer = new StateTransfer(random);
   }
 
@@ -33,67 +35,77 @@ export class Asking {
     this.antiEntropy.forget(peer);
   }
 
-  /** Returns the questions that are due, and when to look again. Called after every input. */
+  /** Returns the requests that are due, and when to poll again. Called after every input. */
   look(
     dag: DagMachine,
     reachable: ReadonlySet<Author>,
-    paceMs: number,
-  ): { readonly questions: readonly Question[]; readonly wakesAtMs: readonly number[] } {
-    const questions = [
-      ...this.#gaps(dag, reachable, paceMs),
-      ...this.#commits(dag, reachable, paceMs),
-      ...this.#inventory(dag, reachable, paceMs),
+    monotonicMs: number,
+  ): { readonly questions: readonly PeerRequest[]; readonly wakesAtMs: readonly number[] } {
+    const requests = [
+      ...this.#blockRequests(dag, reachable, monotonicMs),
+      ...this.#commitRequests(dag, reachable, monotonicMs),
+      ...this.#inventoryRequests(dag, reachable, monotonicMs),
     ];
     assert(
-      questions.every(({ peer }) => reachable.has(peer)),
-      "only reachable peers are asked",
+      requests.every(({ peer }) => reachable.has(peer)),
+      "requests go only to reachable peers",
     );
-    // Repeated at every step: the loop keeps only the earliest wake-up, which may be another part's.
-    const wakes = [this.gaps, this.stateTransfer, this.antiEntropy].map((part) =>
-      part.wakeAtMs(paceMs),
+    // Repeated at every step: the loop keeps only the earliest wake-up, which may be another component's.
+    const wakeTimes = [this.gaps, this.stateTransfer, this.antiEntropy].map((component) =>
+      component.wakeAtMs(monotonicMs),
     );
-    return { questions, wakesAtMs: wakes.filter((atMs) => atMs !== undefined) };
+    return { questions: requests, wakesAtMs: wakeTimes.filter((atMs) => atMs !== undefined) };
   }
 
-  #gaps(dag: DagMachine, reachable: ReadonlySet<Author>, paceMs: number): Question[] {
-    if (!this.gaps.isDue(paceMs)) return [];
+  #blockRequests(
+    dag: DagMachine,
+    reachable: ReadonlySet<Author>,
+    monotonicMs: number,
+  ): PeerRequest[] {
+    if (!this.gaps.isDue(monotonicMs)) return [];
     return this.gaps
-      .requests(dag.admission.missing(), reachable, paceMs)
+      .requests(dag.admission.missing(), reachable, monotonicMs)
       .map(({ peer, names }) => ({ peer, message: { type: "fetch", refs: names } }));
   }
 
-  #commits(dag: DagMachine, reachable: ReadonlySet<Author>, paceMs: number): Question[] {
+  #commitRequests(
+    dag: DagMachine,
+    reachable: ReadonlySet<Author>,
+    monotonicMs: number,
+  ): PeerRequest[] {
     const lastIndex = dag.lastCommit.index;
     const { endorsedIndex } = dag;
-    const peer = this.stateTransfer.next({ lastIndex, endorsedIndex, reachable }, paceMs);
+    const peer = this.stateTransfer.next({ lastIndex, endorsedIndex, reachable }, monotonicMs);
     return peer === undefined ? [] : [{ peer, message: { type: "sync", after: lastIndex } }];
   }
 
-  /**
-   * Asks for an inventory when the order stalls: a peer may have a block that is needed here and that nothing names.
-   */
-  #inventory(dag: DagMachine, reachable: ReadonlySet<Author>, paceMs: number): Question[] {
+  /** Requests an inventory when the order stalls: a peer may have a needed block that nothing references. */
+  #inventoryRequests(
+    dag: DagMachine,
+    reachable: ReadonlySet<Author>,
+    monotonicMs: number,
+  ): PeerRequest[] {
     const { lastCommit, wantsRound, sizes } = dag;
     const isWanted = wantsRound || sizes.waiting > 0;
     const state = { lastCommit: lastCommit.index, isWanted, reachable };
-    const peer = this.antiEntropy.next(state, paceMs);
+    const peer = this.antiEntropy.next(state, monotonicMs);
     if (peer === undefined) return [];
-    const fromRound = inventoryFrom(dag, reachable.size + 1);
-    assert(fromRound >= 0 && fromRound <= dag.decidedRound, "all undecided rounds are asked for");
+    const fromRound = inventoryStartRound(dag, reachable.size + 1);
+    assert(fromRound >= 0 && fromRound <= dag.decidedRound, "all undecided rounds are requested");
     return [{ peer, message: { type: "inventory-wanted", fromRound } }];
   }
 }
 
 /**
- * Returns the first round to ask for. All undecided rounds are asked for, and lower ones where the answer has room: a
- * writer whose blocks others refused for long, and on which one honest host now builds, has a chain that begins below.
- * Following the references in its blocks alone would fetch one block per round trip.
+ * Returns the first round of the inventory to request. It covers all undecided rounds, and lower ones if they fit the
+ * response: a writer whose blocks others refused for a long time, and on which one honest host now builds, has a chain
+ * that begins below. Following the references in its blocks alone would fetch one block per round trip.
  */
-function inventoryFrom(dag: DagMachine, writers: number): number {
+function inventoryStartRound(dag: DagMachine, writers: number): number {
   const rounds = Math.floor(limits.inventoryRefsMax / writers);
   const deepest = Math.max(0, dag.decidedRound - limits.gcRounds);
   if (dag.round - deepest <= rounds) return deepest;
-  // One answer cannot hold all of that. It begins as low as it can and still reaches the lowest missing block.
+  // One response cannot hold all of that. Start as low as possible while still reaching the lowest missing block.
   const lowest = dag.admission
     .missing()
     .reduce((least, { round }) => Math.min(least, round), Infinity);

@@ -40,7 +40,9 @@ export interface DagConfig {
   readonly rule: CommitRule;
   /** Leader slots of each round, 1 … n. */
   readonly leadersPerRound: number;
-  /** Commits of earlier epochs, and of the group that this one split from. The first own one has the next index. */
+  /**
+   * Number of commits in earlier epochs, and in the group that this one split from. This epoch continues from there.
+   */
   readonly commitsBefore?: number;
   /** Order time before the first commit, milliseconds. */
   readonly genesisTimeMs: number;
@@ -91,7 +93,7 @@ export interface Block {
   readonly wire: Uint8Array;
 }
 
-/** A block that passed {@link verifyBlock}. The machine accepts no other. */
+/** A block that passed {@link verifyBlock}. The state machine accepts no other. */
 export type VerifiedBlock = Brand<Block, "VerifiedBlock">;
 
 /** Returns the ref as a string, for use as a map key. */
@@ -220,8 +222,8 @@ export function wireOf(signed: SignedHeader, payload: Uint8Array): Uint8Array {
 }
 
 /**
- * Why a block is invalid. `by: "relay"` blames the peer that sent it, and proves nothing about an author.
- * `by: "author"` means a good signature under invalid content, which is a portable proof against the author.
+ * Why a block is invalid. `by: "relay"` blames the peer that sent it, and proves nothing about an author. `by:
+ * "author"` means a valid signature on invalid content, which is a transferable proof against the author.
  */
 export type InvalidBlock =
   | (Fault & { readonly by: "relay" })
@@ -266,7 +268,7 @@ export function verifySignedHeader(
   };
 }
 
-/** Checks the validity of a block (`dag.md` §3). It is stateless: every correct host gets the same result, for ever. */
+/** Checks the validity of a block (`dag.md` §3). It is stateless: every correct host always gets the same result. */
 export function verifyBlock(
   wire: Uint8Array,
   config: DagConfig,
@@ -324,7 +326,7 @@ export function claimedRef(wire: Uint8Array): Ref | undefined {
   return { round, author, digest: headerDigest(header.value, signed.bytes) };
 }
 
-/** Splits a block of any origin into signed header and payload. Nothing is verified. */
+/** Splits an untrusted block into signed header and payload. Nothing is verified. */
 export function blockParts(
   wire: Uint8Array,
 ): { readonly signed: SignedHeader; readonly payload: Uint8Array } | undefined {
@@ -373,7 +375,7 @@ function parentsFault(header: Header, config: DagConfig): string | undefined {
   return direct >= config.rule.parentQuorum ? undefined : "too few parents in the round before";
 }
 
-/** Why a parent is refused: a function of bytes and configuration, so that all hosts agree (pitfall 5). */
+/** Why a parent is refused. It depends only on bytes and configuration, so that all hosts agree (pitfall 5). */
 function parentFault(header: Header, i: number, config: DagConfig): string | undefined {
   const parent = header.parents[i];
   assert(parent !== undefined, "the parent exists");
@@ -384,7 +386,7 @@ function parentFault(header: Header, i: number, config: DagConfig): string | und
   if (parent.round >= header.round) return "a parent from the same round or later";
   if (parent.round === 0 && parent.digest !== genesisRef(config, parent.author).digest)
     return "an unknown genesis";
-  // The own parent is exempt, so that a writer can return after a long absence (pitfall 17).
+  // The author's own parent is exempt, so that a writer can return after a long absence (pitfall 17).
   if (i > 0 && header.round - parent.round > config.gcRounds) return "a parent beyond the horizon";
   return undefined;
 }

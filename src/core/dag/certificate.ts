@@ -4,7 +4,7 @@ import type { Certificate } from "../consensus/index.ts";
 import { signedHeaderShape, signedHeaderValue } from "./block.ts";
 import type { CommitCertificate } from "./commit-votes.ts";
 
-/** A commit certificate. It is encoded on demand, since most are replaced before anybody needs the bytes. */
+/** A commit certificate. It is encoded on demand, since most are replaced before their bytes are needed. */
 export class DagCertificate implements Certificate {
   readonly #certificate: CommitCertificate;
 

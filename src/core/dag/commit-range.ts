@@ -16,7 +16,7 @@ import type { CommitCertificate } from "./commit-votes.ts";
 
 /**
  * Consecutive commits, and the signed headers that vote for the last one (`dag.md` §11). The first commits carry their
- * blocks, as many as one answer holds. The others carry none: they extend the chain to the commit that has the votes.
+ * blocks, as many as one response holds. The others carry none: they extend the chain to the commit that has the votes.
  */
 export interface CommitRange {
   readonly commits: readonly RangeCommit[];
@@ -80,39 +80,39 @@ export const commitRangeShape: Shape<CommitRange> = (value, what) => {
 export function verifyCommitRange(
   range: CommitRange,
   after: { readonly index: number; readonly digest: Digest },
-  by: {
+  context: {
     readonly config: DagConfig;
     readonly verifier: Verifier;
     /** A commit that is known to be certified: a range that ends with it needs no votes. */
     readonly known?: { readonly index: number; readonly digest: Digest };
   },
 ): Result<CertifiedRange> {
-  const chain = chainOf(range, after);
+  const chain = verifyChain(range, after);
   if (!chain.ok) return chain;
   const last = chain.value.at(-1);
-  if (last === undefined) return fail("EMPTY_RANGE", "no commit in the answer");
+  if (last === undefined) return fail("EMPTY_RANGE", "no commit in the response");
   const end = { index: last.commit.index, digest: last.digest };
-  const isKnown = end.index === by.known?.index && end.digest === by.known.digest;
-  const votes = isKnown ? 0 : countVoters(range.voters, end, by);
-  const needed = isKnown ? 0 : by.config.rule.f + 1;
+  const isKnown = end.index === context.known?.index && end.digest === context.known.digest;
+  const votes = isKnown ? 0 : countVoters(range.voters, end, context);
+  const needed = isKnown ? 0 : context.config.rule.f + 1;
   if (votes < needed)
     return fail("NO_QUORUM", `${votes} of the ${needed} commit votes needed are valid`);
   const commits: CertifiedCommit[] = [];
   for (const [i, { blocks: wires }] of range.commits.entries()) {
     if (wires === undefined) break;
-    const one = defined(chain.value[i], "a commit of the chain");
-    const blocks = blocksOf(one.commit, wires, by);
+    const link = defined(chain.value[i], "a commit of the chain");
+    const blocks = verifyBlocks(link.commit, wires, context);
     if (!blocks.ok) return blocks;
-    commits.push({ ...one, blocks: blocks.value });
+    commits.push({ ...link, blocks: blocks.value });
   }
-  if (commits.length === 0) return fail("EMPTY_RANGE", "no commit in the answer has its blocks");
+  if (commits.length === 0) return fail("EMPTY_RANGE", "no commit in the response has its blocks");
   assert(commits[0]?.commit.prev === after.digest, "a verified range continues this history");
   assert(end.index >= after.index + commits.length, "the certificate covers every commit");
   return ok({ commits, certificate: { ...end, voters: range.voters } });
 }
 
 /** Checks that every commit follows the one before it, the first one `after`. Faults: NOT_NEXT, BROKEN_CHAIN. */
-function chainOf(
+function verifyChain(
   { commits }: CommitRange,
   after: { readonly index: number; readonly digest: Digest },
 ): Result<readonly Omit<CertifiedCommit, "blocks">[]> {
@@ -130,16 +130,16 @@ function chainOf(
   return ok(chain);
 }
 
-function blocksOf(
+function verifyBlocks(
   commit: Commit,
   wires: readonly Uint8Array[],
-  by: { readonly config: DagConfig; readonly verifier: Verifier },
+  context: { readonly config: DagConfig; readonly verifier: Verifier },
 ): Result<VerifiedBlock[]> {
   const blocks: VerifiedBlock[] = [];
   if (wires.length !== commit.blocks.length)
     return fail("WRONG_BLOCK", `commit ${commit.index} lacks blocks`);
   for (const [i, ref] of commit.blocks.entries()) {
-    const block = verifyBlock(wires[i] ?? new Uint8Array(0), by.config, by.verifier);
+    const block = verifyBlock(wires[i] ?? new Uint8Array(0), context.config, context.verifier);
     if (!block.ok) return block;
     if (!sameRef(block.value.ref, ref))
       return fail("WRONG_BLOCK", `commit ${commit.index} names another block`);
@@ -151,11 +151,11 @@ function blocksOf(
 function countVoters(
   voters: readonly SignedHeader[],
   last: { readonly index: number; readonly digest: Digest },
-  by: { readonly config: DagConfig; readonly verifier: Verifier },
+  context: { readonly config: DagConfig; readonly verifier: Verifier },
 ): number {
   const authors = new Set<number>();
   for (const signed of voters) {
-    const verified = verifySignedHeader(signed, by.config, by.verifier);
+    const verified = verifySignedHeader(signed, context.config, context.verifier);
     if (!verified.ok) continue;
     const { header } = verified.value;
     const endorses = header.commitVotes.some(
@@ -163,6 +163,6 @@ function countVoters(
     );
     if (endorses) authors.add(header.author);
   }
-  assert(authors.size <= by.config.keys.length, "every writer is counted once");
+  assert(authors.size <= context.config.keys.length, "every writer is counted once");
   return authors.size;
 }

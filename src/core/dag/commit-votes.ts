@@ -9,7 +9,7 @@ assert(indexesKept > limits.commitLagMax, "a host that lags behind counts the ne
  * Proves that at least f+1 writers endorse a commit, by the signed headers that hold their votes. One of these writers
  * is honest, and an honest writer votes only for commits that it made or adopted. Waiting for more votes could block: f
  * writers may withhold theirs while others are offline. After a fork it is the checkpoint, cosigned by n−f writers,
- * that exposes f+1 cheaters.
+ * that exposes f+1 Byzantine writers.
  */
 export interface CommitCertificate {
   readonly index: number;
@@ -24,15 +24,15 @@ export class CommitVotes {
   readonly #highest: number[];
   #endorsedIndex = 0;
   /**
-   * index → digest → author → header Bound: `indexesKept` (2000) indexes beyond the newest certificate, one vote per
-   * writer and index; a certificate removes those up to it.
+   * Index → digest → author → header. Bound: `indexesKept` (2000) indexes beyond the newest certificate, with one vote
+   * per writer and index; a certificate removes those up to it.
    */
   readonly #votes = new Map<number, Map<Digest, Map<Author, SignedHeader>>>();
   #certified: CommitCertificate | undefined;
   /** Votes up to this index are ignored, because this host had these commits when it started. */
-  #from = 0;
+  #startIndex = 0;
 
-  /** `validity` is f+1: so many of the `n` writers include an honest one. */
+  /** `validity` is f+1: any set of that many of the `n` writers includes an honest one. */
   constructor(n: number, validity: number) {
     assert(validity >= 1 && validity <= n, "the committee can certify a commit");
     this.#validity = validity;
@@ -69,7 +69,7 @@ export class CommitVotes {
   }
 
   #record(vote: CommitVote, author: Author, header: SignedHeader): void {
-    const newest = Math.max(this.#certified?.index ?? 0, this.#from);
+    const newest = Math.max(this.#certified?.index ?? 0, this.#startIndex);
     if (vote.index <= newest || vote.index > newest + indexesKept) return;
     const digests = this.#votes.get(vote.index) ?? new Map<Digest, Map<Author, SignedHeader>>();
     // Only the first vote of a writer for an index counts, so later ones cannot grow the map.
@@ -92,7 +92,7 @@ export class CommitVotes {
   /** Ignores votes up to `index`. To be called after a restart, before any vote is counted. */
   startAt(index: number): void {
     assert(this.#votes.size === 0, "no votes are counted before the start");
-    this.#from = Math.max(this.#from, index);
+    this.#startIndex = Math.max(this.#startIndex, index);
   }
 
   /** Adopts the certificate of a state transfer, if it is newer, and drops the votes up to it. */

@@ -24,7 +24,7 @@ const dagName = "dag";
 
 /** The parameters of the DAG in a genesis. */
 export interface DagParameters {
-  /** Row of the commit rule. */
+  /** The variant of the commit rule. */
   readonly rule: RuleName;
   /** Leader slots of each round, 1 … n. */
   readonly leadersPerRound: number;
@@ -35,7 +35,7 @@ type MakeProtocol = (configured: Configured, config: DagConfig) => Protocol;
 /** Builds the DAG algorithm from the kinds of misbehaviour that it can judge and the constructor of its protocol. */
 export function dagWith(
   misbehaviours: readonly MisbehaviourKind[],
-  protocolOf: MakeProtocol,
+  makeProtocol: MakeProtocol,
 ): Algorithm {
   assert(
     new Set(misbehaviours.map(({ code }) => code)).size === misbehaviours.length,
@@ -45,23 +45,23 @@ export function dagWith(
     name: dagName,
     misbehaviours,
     configure(parameters, budget) {
-      const said = dagParametersOf(parameters);
-      if (!said.ok) return said;
-      const rule = commitRule(said.value.rule, budget);
+      const parsed = dagParametersOf(parameters);
+      if (!parsed.ok) return parsed;
+      const rule = commitRule(parsed.value.rule, budget);
       if (!rule.ok) return rule;
-      const { leadersPerRound } = said.value;
+      const { leadersPerRound } = parsed.value;
       if (leadersPerRound < 1 || leadersPerRound > budget.n)
         return fail(
           "GENESIS_LEADERS",
           "leadersPerRound must be between 1 and the number of writers",
         );
-      return ok(new ConfiguredDag(algorithm, { rule: rule.value, leadersPerRound }, protocolOf));
+      return ok(new ConfiguredDag(algorithm, { rule: rule.value, leadersPerRound }, makeProtocol));
     },
     configureFraction({ n }) {
       const rule = fractionRule(n);
       if (!rule.ok) return rule;
       const setting = { rule: rule.value, leadersPerRound: defaultLeaders(n) };
-      return ok(new ConfiguredDag(algorithm, setting, protocolOf));
+      return ok(new ConfiguredDag(algorithm, setting, makeProtocol));
     },
   };
   return algorithm;
@@ -79,13 +79,13 @@ export const dagForVerifiers: Algorithm = dagWith([], noProtocolOf);
  */
 export function dagOf(
   n: number,
-  wanted: { readonly rule?: RuleName; readonly f?: number; readonly k?: number } = {},
+  options: { readonly rule?: RuleName; readonly f?: number; readonly k?: number } = {},
 ): {
   readonly faults: FaultBudget;
   readonly consensus: { readonly algorithm: string; readonly parameters: DagParameters };
 } {
   const { name, budget } = defaultRule(n);
-  const { rule = name, f = budget.f, k = budget.k } = wanted;
+  const { rule = name, f = budget.f, k = budget.k } = options;
   const c = rule === name && f === budget.f ? budget.c : 0;
   const parameters = { rule, leadersPerRound: defaultLeaders(n) };
   return { faults: { n, f, c, k }, consensus: { algorithm: dagName, parameters } };
@@ -118,14 +118,14 @@ export function dagSettingOf(configured: Configured): DagSetting | undefined {
 class ConfiguredDag implements Configured {
   readonly algorithm: Algorithm;
   readonly setting: DagSetting;
-  readonly #make: MakeProtocol;
+  readonly #makeProtocol: MakeProtocol;
 
-  constructor(algorithm: Algorithm, setting: DagSetting, make: MakeProtocol) {
+  constructor(algorithm: Algorithm, setting: DagSetting, makeProtocol: MakeProtocol) {
     assert(setting.leadersPerRound >= 1, "every round has a leader");
     assert(setting.leadersPerRound <= setting.rule.n, "no writer leads a round twice");
     this.algorithm = algorithm;
     this.setting = setting;
-    this.#make = make;
+    this.#makeProtocol = makeProtocol;
   }
 
   get parameters(): DagParameters {
@@ -149,7 +149,7 @@ class ConfiguredDag implements Configured {
   protocolOf({ group, epoch, keys, startMs, batchesBefore }: Configuration): Protocol {
     assert(keys.length === this.setting.rule.n, "the rule is for this committee");
     assert(new Set(keys).size === keys.length, "no key votes for two writers");
-    return this.#make(this, {
+    return this.#makeProtocol(this, {
       group,
       epoch,
       keys,

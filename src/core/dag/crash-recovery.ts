@@ -1,7 +1,7 @@
 import { type Author, assert } from "../base/index.ts";
 import type { Ref } from "./block.ts";
 
-/** What one peer shows about the rounds that this host may have signed. */
+/** What one peer reports about the rounds that this host may have signed. */
 interface Claim {
   /** The newest block of this host that the peer has. */
   readonly mine: Ref | undefined;
@@ -10,55 +10,55 @@ interface Claim {
 }
 
 /**
- * Decides when a writer may sign again that lost its disk or its guard, or was restored from an old copy: it may have
- * signed rounds that it does not remember. It only follows until a parent quorum of other writers showed what they
- * have, and then signs two rounds above all of that. A correct one among them made a parent of anything that this host
- * released (`dag.md` §12).
+ * Decides when a writer may sign again after it lost its disk or its guard (the last-signed record), or was restored
+ * from an old copy: it may have signed rounds that it does not remember. It only follows until a parent quorum of other
+ * writers have reported what they have, and then signs two rounds above all of that. A correct one among them has
+ * referenced every block that this host released (`dag.md` §12).
  */
 export class CrashRecovery {
   readonly #needed: number;
   /** Bound: one per writer. */
   readonly #claims = new Map<Author, Claim>();
-  #isOpen: boolean;
+  #isRecovering: boolean;
 
-  constructor(needed: number, isOpen: boolean) {
-    assert(needed >= 1, "no writer clears itself");
+  constructor(needed: number, isRecovering: boolean) {
+    assert(needed >= 1, "recovery needs a report from a peer");
     this.#needed = needed;
-    this.#isOpen = isOpen;
+    this.#isRecovering = isRecovering;
   }
 
-  /** Whether this host must not sign. */
+  /** Whether recovery is in progress, so that this host must not sign. */
   get isOpen(): boolean {
-    return this.#isOpen;
+    return this.#isRecovering;
   }
 
-  /** Number of peers that have answered, and number of answers needed. */
+  /** Number of peers that have reported, and number of reports needed. */
   get progress(): { readonly answers: number; readonly needed: number } {
     return { answers: this.#claims.size, needed: this.#needed };
   }
 
   reopen(): void {
-    this.#isOpen = true;
+    this.#isRecovering = true;
   }
 
-  /** Records what a peer shows, in place of what it showed before. */
+  /** Records a peer's report, replacing its previous one. */
   claim(peer: Author, claim: Claim): void {
-    assert((claim.theirs?.author ?? peer) === peer, "a peer shows its own newest block");
+    assert((claim.theirs?.author ?? peer) === peer, "a peer reports its own newest block");
     this.#claims.set(peer, claim);
   }
 
   /**
-   * Returns the first round that is safe to sign, once enough peers answered whose own newest blocks this host has
+   * Returns the first round that is safe to sign, once enough peers have reported whose own newest blocks this host has
    * seen. A peer whose newest block never arrives, because it invented the round, does not count. A block of this host
-   * that a peer shows counts at once, since only this host can have signed it.
+   * that a peer reports counts at once, since only this host can have signed it.
    */
   resume(hasSeen: (ref: Ref) => boolean): number | undefined {
-    if (!this.#isOpen) return undefined;
+    if (!this.#isRecovering) return undefined;
     const claims = [...this.#claims.values()];
-    const seen = claims.filter(({ theirs }) => theirs === undefined || hasSeen(theirs));
-    if (seen.length < this.#needed) return undefined;
-    this.#isOpen = false;
-    const own = claims.map(({ mine }) => mine?.round ?? 0);
-    return Math.max(0, ...own, ...seen.map(({ theirs }) => theirs?.round ?? 0)) + 2;
+    const confirmed = claims.filter(({ theirs }) => theirs === undefined || hasSeen(theirs));
+    if (confirmed.length < this.#needed) return undefined;
+    this.#isRecovering = false;
+    const ownRounds = claims.map(({ mine }) => mine?.round ?? 0);
+    return Math.max(0, ...ownRounds, ...confirmed.map(({ theirs }) => theirs?.round ?? 0)) + 2;
   }
 }

@@ -10,7 +10,7 @@ import {
 } from "./graph.ts";
 import type { CommitRule } from "./rows.ts";
 
-/** The decision on one leader slot. A violation proves that more than f writers cheat. */
+/** The decision on one leader slot. A violation proves that more than f writers are Byzantine. */
 export type Decision<V extends Vertex = Vertex> =
   | {
       readonly kind: "commit";
@@ -42,8 +42,8 @@ export function decideFrom<V extends Vertex>(view: RuleView<V>, cursor: SlotPlac
       decisions.unshift(decideSlot(view, slot, decisions));
     }
   }
-  const open = decisions.findIndex((decision) => decision.kind === "undecided");
-  return open < 0 ? decisions : decisions.slice(0, open);
+  const firstUndecided = decisions.findIndex((decision) => decision.kind === "undecided");
+  return firstUndecided < 0 ? decisions : decisions.slice(0, firstUndecided);
 }
 
 /**
@@ -140,9 +140,10 @@ function decideIndirect<V extends Vertex>(
   );
   if (anchor?.kind !== "commit") return undefined;
   assert(anchor.block.ref.round === anchor.slot.round, "an anchor's block is in its slot");
-  const past = historyOf(view.graph, anchor.block, slot.round + 1);
-  const inPast = (round: number): V[] => view.graph.atRound(round).filter((x) => past.has(x.key));
-  const block = chooseFromPast(view, slot, inPast);
+  const history = causalHistory(view.graph, anchor.block, slot.round + 1);
+  const inHistory = (round: number): V[] =>
+    view.graph.atRound(round).filter((x) => history.has(x.key));
+  const block = chooseFromHistory(view, slot, inHistory);
   return block === undefined
     ? { kind: "skip", slot, by: "indirect" }
     : { kind: "commit", slot, block, by: "indirect" };
@@ -152,16 +153,16 @@ function decideIndirect<V extends Vertex>(
  * Returns the block that the anchor's history commits, if any: one with a certificate, else one with a weak quorum of
  * votes. Of several, the smallest digest wins.
  */
-function chooseFromPast<V extends Vertex>(
+function chooseFromHistory<V extends Vertex>(
   { graph, rule }: RuleView<V>,
   slot: Slot,
-  inPast: (round: number) => V[],
+  inHistory: (round: number) => V[],
 ): V | undefined {
   const candidates = graph.atSlot(slot.round, slot.author);
   const { certificateQuorum, weakQuorum } = rule;
   assert((certificateQuorum ?? weakQuorum) !== undefined, "a rule can commit indirectly");
   if (certificateQuorum !== undefined) {
-    const upper = inPast(slot.round + 2);
+    const upper = inHistory(slot.round + 2);
     const certified = candidates.filter((block) => {
       const votes = votersFor(graph.atRound(slot.round + 1), block);
       return upper.some((x) => certifies(x, votes, certificateQuorum));
@@ -169,9 +170,9 @@ function chooseFromPast<V extends Vertex>(
     if (certified.length > 0) return smallestDigest(certified);
   }
   if (weakQuorum === undefined) return undefined;
-  const voters = inPast(slot.round + 1);
+  const voters = inHistory(slot.round + 1);
   const weak = candidates.filter((block) => authorCount(votersFor(voters, block)) >= weakQuorum);
-  // A cheating leader can cause several candidates. None of them was committed directly (A3), so any choice is safe as
+  // A Byzantine leader can cause several candidates. None of them was committed directly (A3), so any choice is safe as
   // long as all hosts make the same one. An assertion that there is only one would be a remote crash.
   return weak.length > 0 ? smallestDigest(weak) : undefined;
 }
@@ -182,18 +183,22 @@ function smallestDigest<V extends Vertex>(blocks: readonly V[]): V {
 }
 
 /** Returns the keys of a block and of its ancestors down to `lowestRound`. */
-function historyOf(graph: GraphReader, block: Vertex, lowestRound: number): ReadonlySet<string> {
+function causalHistory(
+  graph: GraphReader,
+  block: Vertex,
+  lowestRound: number,
+): ReadonlySet<string> {
   assert(block.ref.round > lowestRound, "a history reaches below its block");
-  const past = new Set([block.key]);
+  const history = new Set([block.key]);
   const stack: Vertex[] = [block];
   for (let vertex = stack.pop(); vertex !== undefined; vertex = stack.pop()) {
     for (const parent of vertex.parents) {
       if (parent.round < lowestRound) continue;
       const known = graph.get(refKey(parent));
-      if (known === undefined || past.has(known.key)) continue;
-      past.add(known.key);
+      if (known === undefined || history.has(known.key)) continue;
+      history.add(known.key);
       stack.push(known);
     }
   }
-  return past;
+  return history;
 }

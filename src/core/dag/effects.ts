@@ -4,7 +4,7 @@ import type { Ref, SignedHeader, VerifiedBlock } from "./block.ts";
 import type { Commit } from "./commit.ts";
 import type { CertifiedRange } from "./commit-range.ts";
 
-/** Inputs of the machine. */
+/** Inputs of the state machine. */
 export type DagInput =
   /** Sent once, after construction: decides the slots that the recovered blocks decide. */
   | { readonly type: "start" }
@@ -23,7 +23,7 @@ export type DagInput =
   | { readonly type: "reachable"; readonly authors: ReadonlySet<Author> }
   /**
    * Local opinions, which never affect the order: writers not to wait for (`shunned`, the likeliest failed first) and
-   * writers proven to cheat (`corrupt`).
+   * writers proven to be Byzantine (`corrupt`).
    */
   | {
       readonly type: "standing";
@@ -39,13 +39,13 @@ export type DagInput =
    * have forgotten what it signed since. It signs nothing until it has caught up and knows.
    */
   | { readonly type: "pause"; readonly isPaused: boolean }
-  /** Blocks that a peer advertises. The machine requests those that it lacks. */
+  /** Blocks that a peer advertises. The state machine requests those that it lacks. */
   | { readonly type: "inventory"; readonly refs: readonly Ref[]; readonly from: Author }
-  /** A returning writer has payload and asks for one more round, so that it may sign again. */
+  /** A recovering writer has payload and requests one more round, so that it may sign again. */
   | { readonly type: "nudge" }
   | { readonly type: "tick" };
 
-/** Why the machine dropped a block; counted per code. */
+/** Why the state machine dropped a block; counted per code. */
 export type DropCode =
   | "BELOW_HORIZON"
   | "DUPLICATE"
@@ -55,7 +55,7 @@ export type DropCode =
   | "ON_REFUSED"
   | "COMMIT_LAG";
 
-/** Actions that the machine requests, in order. */
+/** Actions that the state machine requests, in order. */
 export type DagEffect =
   /** Like `persist-commit` and `guard`, must be durable before any later effect of another kind is performed. */
   | { readonly type: "persist-block"; readonly block: VerifiedBlock }
@@ -78,9 +78,9 @@ export type DagEffect =
       readonly author: Author;
       readonly round: Round;
     }
-  /** More than f writers cheat: stop, keep everything, tell the operator. */
+  /** More than f writers are Byzantine: stop, keep all data, and alert the operator. */
   | { readonly type: "violation"; readonly detail: string }
-  /** A block turned up that this host signed and does not remember. It signs nothing until `resume`. */
+  /** A block arrived that this host signed and does not remember. It signs nothing until `resume`. */
   | { readonly type: "amnesia"; readonly round: number }
   /** This host has payload and may not sign in the current round, so the others should start another one. */
   | { readonly type: "needs-round" }
@@ -91,7 +91,7 @@ export type DagEffect =
 export interface DagSizes {
   readonly graph: number;
   readonly waiting: number;
-  /** Fill level of the waiting room, 0 to 1. */
+  /** Fill level of the suspended blocks' fullest quota, 0 to 1. */
   readonly fullness: number;
   readonly pendingBytes: number;
   readonly votes: number;

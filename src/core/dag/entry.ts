@@ -3,11 +3,11 @@ import type { Submission } from "../consensus/index.ts";
 import { refKey, type VerifiedBlock } from "./block.ts";
 import { type Vertex, votesOf } from "./graph.ts";
 
-/** A block in the graph, with the machine's bookkeeping. */
+/** A block in the graph, with the state machine's bookkeeping. */
 export interface Entry extends Vertex {
   readonly block: VerifiedBlock;
   readonly isEmpty: boolean;
-  /** This host's submissions in an own block, one per segment; empty once it is ordered. */
+  /** If this host authored the block: its submissions, one per segment. Empty once the block is ordered. */
   submissions: readonly Submission[];
   ordered: boolean;
   /** Whether its payload is not ordered yet and justifies another round. */

@@ -42,7 +42,7 @@ export class Graph<V extends Vertex> implements GraphReader<V> {
    * blocks reference.
    */
   readonly #byKey = new Map<string, V>();
-  /** Bound: the same blocks by round; the moving horizon removes them. */
+  /** The same blocks by round. Bound: as `#byKey`; they are removed as the horizon advances. */
   readonly #rounds = new Map<number, V[]>();
   #highest: Round = Round(0);
   #lowest = 1;
@@ -82,16 +82,16 @@ export class Graph<V extends Vertex> implements GraphReader<V> {
   }
 
   /**
-   * Returns the blocks of the rounds strictly between two, the lowest rounds first. A cheater may choose the two
-   * rounds, so the loop is bounded by the rounds that are in the graph (pitfall 37a).
+   * Returns the blocks of the rounds strictly between two, the lowest rounds first. A Byzantine writer may choose the
+   * two rounds, so the loop is bounded by the rounds that are in the graph (pitfall 37a).
    */
   between(above: number, below: number): V[] {
     assert(above < below, "the range is not reversed");
-    const found: V[] = [];
+    const blocks: V[] = [];
     const last = Math.min(below - 1, this.#highest);
     for (let round = Math.max(above + 1, this.#lowest); round <= last; round++)
-      found.push(...this.atRound(round));
-    return found;
+      blocks.push(...this.atRound(round));
+    return blocks;
   }
 
   add(vertex: V): void {
@@ -99,9 +99,9 @@ export class Graph<V extends Vertex> implements GraphReader<V> {
     assert(vertex.ref.round > 0, "genesis is not in the graph");
     this.#byKey.set(vertex.key, vertex);
     const { round } = vertex.ref;
-    const peers = this.#rounds.get(round);
-    if (peers === undefined) this.#rounds.set(round, [vertex]);
-    else peers.push(vertex);
+    const sameRound = this.#rounds.get(round);
+    if (sameRound === undefined) this.#rounds.set(round, [vertex]);
+    else sameRound.push(vertex);
     if (round > this.#highest) this.#highest = round;
     if (round < this.#lowest) this.#lowest = round;
     this.#assertInvariants();
@@ -109,21 +109,21 @@ export class Graph<V extends Vertex> implements GraphReader<V> {
 
   /** Removes the rounds up to `horizon` and returns their blocks. */
   prune(horizon: number): V[] {
-    const gone: V[] = [];
-    if (horizon < this.#lowest) return gone;
+    const pruned: V[] = [];
+    if (horizon < this.#lowest) return pruned;
     const before = this.#byKey.size;
-    const past = [...this.#rounds.keys()].filter((round) => round <= horizon);
-    for (const round of past.sort((a, b) => a - b)) {
+    const oldRounds = [...this.#rounds.keys()].filter((round) => round <= horizon);
+    for (const round of oldRounds.sort((a, b) => a - b)) {
       for (const vertex of this.atRound(round)) {
         this.#byKey.delete(vertex.key);
-        gone.push(vertex);
+        pruned.push(vertex);
       }
       this.#rounds.delete(round);
     }
     this.#lowest = horizon + 1;
-    assert(this.#byKey.size === before - gone.length, "pruned blocks leave both indexes");
+    assert(this.#byKey.size === before - pruned.length, "pruned blocks leave both indexes");
     this.#assertInvariants();
-    return gone;
+    return pruned;
   }
 
   #assertInvariants(): void {
@@ -133,7 +133,7 @@ export class Graph<V extends Vertex> implements GraphReader<V> {
   }
 }
 
-/** A leader slot: `rank` is its place among the leaders of its round. */
+/** A leader slot: `rank` is its position among the leaders of its round. */
 export interface Slot {
   readonly round: number;
   readonly rank: number;

@@ -4,8 +4,8 @@ import type { DagMachine } from "./machine.ts";
 import type { DagMessage } from "./messages.ts";
 
 /**
- * The first message on every link: how far this host is, and the newest blocks that it has of the peer and of itself
- * (`dag.md` §12).
+ * Returns the handshake, the first message on every link: this host's progress, and the newest blocks that it has of
+ * the peer and of itself (`dag.md` §12).
  */
 export function helloOf(
   dag: DagMachine,

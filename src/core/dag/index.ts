@@ -1,3 +1,14 @@
+/**
+ * The default consensus algorithm: an uncertified DAG of blocks whose references count as votes, after Mysticeti
+ * (specified in `dag.md`). `protocol.ts` is the entry point, and `participant.ts` is one writer's instance.
+ *
+ * Read `machine.ts` first. It drives `block.ts` (validity), `admission.ts`, `suspended-blocks.ts` (missing parents),
+ * `graph.ts`, `decide.ts`, `linearize.ts`, `ordering.ts`, `proposer.ts`, `pacing.ts` and `commit-votes.ts`.
+ * `commit-rule.ts` has the quorums and the inequalities A1–A8. Communication is in `messages.ts`, `handshake.ts`,
+ * `intake.ts` (verifies all input), `peer-requests.ts`, `commit-range.ts` (state transfer) and `crash-recovery.ts`.
+ * `records.ts`, `certificate.ts` and `misbehaviour.ts` define what is stored or shown to others.
+ */
+
 export {
   type Block,
   blockFromWire,

@@ -17,10 +17,10 @@ import type { DagInput } from "./effects.ts";
 import type { DagMachine } from "./machine.ts";
 import { type DagMisbehaviour, equivocationOf, invalidBlockOf } from "./misbehaviour.ts";
 
-/** The stream of own blocks that a writer pushes over its link. */
+/** The stream of its own blocks that a writer pushes over its link. */
 export interface Stream {
   readonly author: Author;
-  /** The writer has sent its hello, so it receives this host's blocks. */
+  /** The writer has completed the handshake, so it receives this host's blocks. */
   isGreeted: boolean;
   lastPushedRound: number;
 }
@@ -37,40 +37,40 @@ export type IntakeResult =
 
 const fault = (code: string, detail = ""): IntakeResult => ({ kind: "fault", code, detail });
 
-/** Verifies blocks and commits from peers before they reach the machine. */
+/** Verifies blocks and commits from peers before they reach the state machine. */
 export class Intake {
-  readonly #by: { readonly config: DagConfig; readonly verifier: Verifier };
+  readonly #context: { readonly config: DagConfig; readonly verifier: Verifier };
   readonly #dag: DagMachine;
   readonly #stateTransfer: StateTransfer;
-  readonly #gaps: MissingRecords<Ref>;
+  readonly #synchroniser: MissingRecords<Ref>;
 
-  constructor(parts: {
+  constructor(deps: {
     readonly config: DagConfig;
     readonly verifier: Verifier;
     readonly dag: DagMachine;
     readonly stateTransfer: StateTransfer;
     readonly gaps: MissingRecords<Ref>;
   }) {
-    this.#by = parts;
-    this.#dag = parts.dag;
-    this.#stateTransfer = parts.stateTransfer;
-    this.#gaps = parts.gaps;
+    this.#context = deps;
+    this.#dag = deps.dag;
+    this.#stateTransfer = deps.stateTransfer;
+    this.#synchroniser = deps.gaps;
   }
 
   /** Returns the block that a header names; `undefined` unless `author` signed it. */
   refOf(signed: SignedHeader | undefined, author: Author): Ref | undefined {
     if (signed === undefined) return undefined;
-    const verified = verifySignedHeader(signed, this.#by.config, this.#by.verifier);
+    const verified = verifySignedHeader(signed, this.#context.config, this.#context.verifier);
     return verified.ok && verified.value.ref.author === author ? verified.value.ref : undefined;
   }
 
   /**
-   * Takes a pushed block. A stream carries only its sender's own blocks, each once and in order of rounds. Those that others
-   * pass on may come after later ones.
+   * Processes a pushed block. A stream carries only its sender's own blocks, each once and in order of rounds. Relayed
+   * blocks may arrive after later ones.
    */
   *pushed(stream: Stream, wire: Uint8Array, isRelayed = false): Generator<IntakeResult> {
-    const verified = verifyBlock(wire, this.#by.config, this.#by.verifier);
-    if (!verified.ok) return yield* invalid(wire, verified.error);
+    const verified = verifyBlock(wire, this.#context.config, this.#context.verifier);
+    if (!verified.ok) return yield* rejectInvalid(wire, verified.error);
     const block = verified.value;
     if (block.ref.author !== stream.author) return yield fault("NOT_OWN_BLOCK");
     if (!isRelayed) {
@@ -79,43 +79,45 @@ export class Intake {
       if (isRepeated) yield fault("REPEATED_ROUND");
     }
     yield { kind: "input", input: { type: "block", block, from: stream.author, how: "pushed" } };
-    // An honest writer builds on its own last block. One that skips it may have shown a twin to others.
+    // An honest writer builds on its own last block. One that skips it may have sent a twin to others.
     const refs = this.#dag.blocks.passedOver(block).slice(0, limits.fetchRefsMax);
     if (refs.length === 0) return;
     assert(
       refs.every(({ round }) => round < block.ref.round),
-      "only earlier blocks are passed over",
+      "only earlier blocks are skipped",
     );
-    this.#gaps.askedAll();
+    this.#synchroniser.askedAll();
     yield { kind: "seen", refs };
   }
 
-  /** Replies to a peer that has blocks on which their author does not build with a twin of one, if it is known here. */
+  /**
+   * Handles a peer's report of blocks that their author does not build on. Replies with a twin of one, if any is known.
+   */
   *seen(refs: readonly Ref[]): Generator<IntakeResult> {
     const wires = refs.flatMap((ref) => this.#dag.blocks.rivalOf(ref)?.wire ?? []).slice(0, 1);
     if (wires.length > 0) yield { kind: "reply", wires };
   }
 
-  /** Takes the blocks of a requested answer. An unwanted block costs only a hash; an invalid one ends the answer. */
+  /** Processes the response to a fetch. An unwanted block costs only a hash; an invalid one ends the processing. */
   *fetched(peer: Author, wires: readonly Uint8Array[]): Generator<IntakeResult> {
-    if (!this.#gaps.takeOwed(peer)) return yield fault("NOT_ASKED");
+    if (!this.#synchroniser.takeOwed(peer)) return yield fault("NOT_ASKED");
     for (const wire of wires) {
       const claimed = claimedRef(wire);
-      const isOfUse =
+      const isUseful =
         claimed === undefined ||
         this.#dag.admission.isWanted(claimed) ||
         this.#dag.blocks.rivalOf(claimed) !== undefined;
-      if (!isOfUse) {
+      if (!isUseful) {
         yield { kind: "dropped", code: "NOT_WANTED" };
         continue;
       }
-      const verified = verifyBlock(wire, this.#by.config, this.#by.verifier);
-      if (!verified.ok) return yield* invalid(wire, verified.error);
+      const verified = verifyBlock(wire, this.#context.config, this.#context.verifier);
+      if (!verified.ok) return yield* rejectInvalid(wire, verified.error);
       assert(
         claimed !== undefined && sameRef(claimed, verified.value.ref),
         "a valid block is the one that it claims to be",
       );
-      if (!this.#dag.admission.isWanted(verified.value.ref)) yield this.#unwanted(verified.value);
+      if (!this.#dag.admission.isWanted(verified.value.ref)) yield this.#onUnwanted(verified.value);
       else
         yield {
           kind: "input",
@@ -125,36 +127,36 @@ export class Intake {
   }
 
   /** Drops an unwanted block, unless it proves that its author equivocated. */
-  #unwanted(block: VerifiedBlock): IntakeResult {
-    const rival = this.#dag.blocks.rivalOf(block.ref);
-    if (rival === undefined) return { kind: "dropped", code: "NOT_WANTED" };
+  #onUnwanted(block: VerifiedBlock): IntakeResult {
+    const twin = this.#dag.blocks.rivalOf(block.ref);
+    if (twin === undefined) return { kind: "dropped", code: "NOT_WANTED" };
     const { author, round } = block.ref;
-    const { epoch } = this.#by.config;
-    const twins = { author, epoch, round, first: rival.signed, second: block.signed };
+    const { epoch } = this.#context.config;
+    const twins = { author, epoch, round, first: twin.signed, second: block.signed };
     return { kind: "misbehaviour", proof: equivocationOf(twins) };
   }
 
-  /** Takes the commits of a requested answer. */
-  *range(peer: Author, range: CommitRange, paceMs: number): Generator<IntakeResult> {
+  /** Processes the response to a state-transfer request. */
+  *range(peer: Author, range: CommitRange, monotonicMs: number): Generator<IntakeResult> {
     if (!this.#stateTransfer.takeOwed(peer)) return yield fault("NOT_ASKED");
     const last = this.#dag.lastCommit;
     const commits = range.commits.filter(({ commit }) => commit.index > last.index);
-    // The answer is empty, or this host has made its commits in the meantime.
+    // The response is empty, or this host has made its commits in the meantime.
     if (commits.length === 0) return this.#stateTransfer.answered(peer, last.index);
-    const verified = verifyCommitRange({ ...range, commits }, last, this.#by);
+    const verified = verifyCommitRange({ ...range, commits }, last, this.#context);
     if (!verified.ok) {
       this.#stateTransfer.answered(peer, last.index);
       return yield fault(verified.error.code, verified.error.detail);
     }
     // Tips that were dropped while this host lagged are requested from now on.
-    this.#gaps.lookAgain();
+    this.#synchroniser.lookAgain();
     yield { kind: "input", input: { type: "certified", ...verified.value } };
     assert(this.#dag.lastCommit.index >= last.index, "state transfer never shortens the order");
-    this.#stateTransfer.answered(peer, this.#dag.lastCommit.index, paceMs);
+    this.#stateTransfer.answered(peer, this.#dag.lastCommit.index, monotonicMs);
   }
 }
 
-function* invalid(wire: Uint8Array, error: InvalidBlock): Generator<IntakeResult> {
+function* rejectInvalid(wire: Uint8Array, error: InvalidBlock): Generator<IntakeResult> {
   const proof = invalidBlockOf(wire, error);
   if (proof !== undefined) yield { kind: "misbehaviour", proof };
   yield fault(error.code, error.detail);

@@ -2,7 +2,7 @@ import { type Algorithm, judgingOnly, type Misbehaviour } from "../consensus/ind
 import { dagWith } from "./configure.ts";
 import { type DagMisbehaviour, dagMisbehaviours, judgeDag } from "./misbehaviour.ts";
 
-/** The DAG for programs that verify what its writers certified, and judge them, but do not take part. */
+/** The DAG for programs that verify certificates and proofs of misbehaviour, but do not take part in consensus. */
 export const dagForJudges: Algorithm = dagWith(dagMisbehaviours, (configured, config) =>
   judgingOnly(configured, (proof: Misbehaviour, verifier) =>
     judgeDag(proof as DagMisbehaviour, { config, verifier }),

@@ -5,23 +5,23 @@ import type { Graph } from "./graph.ts";
 import type { Ordering } from "./ordering.ts";
 import type { WaitingRoom } from "./waiting-room.ts";
 
-/** Answers what peers and this host ask about the blocks in memory. */
+/** Queries on the blocks in memory, for peers and for this host. */
 export class KnownBlocks {
   readonly #self: Author | undefined;
   readonly #graph: Graph<Entry>;
-  readonly #waiting: WaitingRoom;
+  readonly #suspended: WaitingRoom;
   readonly #ordering: Ordering;
 
-  constructor(parts: {
+  constructor(deps: {
     readonly self: Author | undefined;
     readonly graph: Graph<Entry>;
     readonly waiting: WaitingRoom;
     readonly ordering: Ordering;
   }) {
-    this.#self = parts.self;
-    this.#graph = parts.graph;
-    this.#waiting = parts.waiting;
-    this.#ordering = parts.ordering;
+    this.#self = deps.self;
+    this.#graph = deps.graph;
+    this.#suspended = deps.waiting;
+    this.#ordering = deps.ordering;
   }
 
   /** Returns the blocks of a round. */
@@ -29,14 +29,14 @@ export class KnownBlocks {
     return this.#graph.atRound(round).map(({ block }) => block);
   }
 
-  /** Returns the newest block of `author`. Hellos show it to a writer that returns. */
+  /** Returns the newest block of `author`. The handshake reports it to that writer, for crash recovery. */
   newestOf(author: Author): VerifiedBlock | undefined {
     return this.#graph.newestOf(author, Number.POSITIVE_INFINITY)?.block;
   }
 
   /**
-   * Returns the own blocks above `round`, oldest first, which a newly linked peer lacks. If one answer cannot hold
-   * them, only the newest are returned: the peer fetches their ancestors by name.
+   * Returns this host's blocks above `round`, oldest first, which a newly linked peer lacks. If one response cannot
+   * hold them, only the newest are returned: the peer fetches their ancestors by reference.
    */
   ownAbove(round: number): VerifiedBlock[] {
     const own = [...this.#graph.vertices()]
@@ -47,7 +47,7 @@ export class KnownBlocks {
       bytes += wire.length;
       return bytes > limits.fetchBytesMax;
     });
-    assert(own.length === 0 || last < own.length - 1, "the newest own block fits an answer");
+    assert(own.length === 0 || last < own.length - 1, "the newest own block fits a response");
     return own.slice(last + 1);
   }
 
@@ -73,7 +73,7 @@ export class KnownBlocks {
    */
   passedOver({ ref, header }: VerifiedBlock): Ref[] {
     const key = refKey(ref);
-    if (this.#graph.get(key) === undefined && !this.#waiting.has(key)) return [];
+    if (this.#graph.get(key) === undefined && !this.#suspended.has(key)) return [];
     assert(header.parents[0]?.author === ref.author, "the first parent is the author's own");
     return this.#graph
       .between(header.parents[0]?.round ?? 0, ref.round)

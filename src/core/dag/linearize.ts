@@ -11,8 +11,9 @@ export function horizonAfter(lastLeaderRound: number, gcRounds: number): number 
 /**
  * Returns the blocks that a committed leader newly orders: its causal history above `horizon` as far as it is not
  * ordered yet, sorted by (round, author, digest). The horizon comes from the previous commit, never from a cache
- * (pitfall 6). Without `blocksMax` and `bytesMax`, cheaters could cause commits that nobody can send or read back. What
- * they cut off are the highest rounds, so no block is ordered before its parents. The next leader orders the rest.
+ * (pitfall 6). Without `blocksMax` and `bytesMax`, Byzantine writers could cause commits too large to send or read
+ * back. These limits cut off the highest rounds, so no block is ordered before its parents. The next leader orders the
+ * rest.
  */
 export function linearize<V extends Vertex>(
   graph: GraphReader<V>,
@@ -28,9 +29,9 @@ export function linearize<V extends Vertex>(
   assert(leader.ref.round > limit.horizon, "a leader is above the horizon");
   const seen = new Set([leader.key]);
   const stack: V[] = [leader];
-  const out: V[] = [];
+  const history: V[] = [];
   for (let vertex = stack.pop(); vertex !== undefined; vertex = stack.pop()) {
-    out.push(vertex);
+    history.push(vertex);
     for (const parent of vertex.parents) {
       const key = refKey(parent);
       if (parent.round <= limit.horizon || seen.has(key) || limit.isOrdered(key)) continue;
@@ -38,23 +39,23 @@ export function linearize<V extends Vertex>(
       stack.push(defined(graph.get(key), "every parent above the horizon is in the graph"));
     }
   }
-  const sorted = out.sort((a, b) => compareRefs(a.ref, b.ref)).slice(0, limit.blocksMax);
+  const sorted = history.sort((a, b) => compareRefs(a.ref, b.ref)).slice(0, limit.blocksMax);
   assert(
     sorted.at(-1) === leader || sorted.length === limit.blocksMax,
     "a leader comes after its history",
   );
   let bytes = 0;
-  const tooMuch = sorted.findIndex((vertex) => {
+  const firstExcess = sorted.findIndex((vertex) => {
     bytes += limit.bytesOf(vertex);
     return bytes > limit.bytesMax;
   });
-  assert(tooMuch !== 0, "the first block fits a commit");
-  return tooMuch < 0 ? sorted : sorted.slice(0, tooMuch);
+  assert(firstExcess !== 0, "the first block fits a commit");
+  return firstExcess < 0 ? sorted : sorted.slice(0, firstExcess);
 }
 
 /**
- * Returns the median clock of the leader's parents one round below, but at least `floorMs`. f liars cannot move it out
- * of the range of honest clocks. For a leader of round 1, whose parents have no clocks, it is `floorMs`.
+ * Returns the median clock of the leader's parents one round below, but at least `floorMs`. f Byzantine writers cannot
+ * move it out of the range of honest clocks. For a leader of round 1, whose parents have no clocks, it is `floorMs`.
  */
 export function medianTime(graph: GraphReader, leader: Vertex, floorMs: number): number {
   const clocks: number[] = [];

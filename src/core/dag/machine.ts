@@ -15,7 +15,7 @@ import { Proposer } from "./proposer.ts";
 import { Tips } from "./tips.ts";
 import { WaitingRoom } from "./waiting-room.ts";
 
-/** Interval at which a writer that needs a round asks for one, milliseconds. */
+/** Interval at which a writer that needs a round requests one, milliseconds. */
 const stuckMs = 250;
 
 interface Arrival {
@@ -23,7 +23,7 @@ interface Arrival {
   readonly from: Author;
 }
 
-/** Rounds that are shown to those who want to see the undecided ones. */
+/** Number of rounds that {@link DagMachine.newestBlocks} returns, for inspecting the undecided ones. */
 const newestRounds = 8;
 
 /** Consensus on an uncertified DAG (`dag.md` §§3–9). References between blocks are the votes. */
@@ -31,24 +31,24 @@ export class DagMachine {
   readonly #config: DagConfig;
   readonly #self: Author | undefined;
   readonly #graph = new Graph<Entry>();
-  readonly #waiting: WaitingRoom;
+  readonly #suspended: WaitingRoom;
   readonly #time = new MonotonicClock();
   readonly #clock: RoundClock;
-  readonly #absence: LeaderPatience;
+  readonly #leaderWait: LeaderPatience;
   readonly #votes: CommitVotes;
   readonly #queue = new PayloadQueue();
   readonly #ordering: Ordering;
   readonly #proposer: Proposer | undefined;
   readonly #tips = new Tips();
   readonly admission: Admission;
-  /** The blocks in memory, as peers may ask for them. */
+  /** The blocks in memory, which peers may request. */
   readonly blocks: KnownBlocks;
   #isPaused = false;
   /** Whether the graph has grown since the last decision. */
-  #isGrown = true;
+  #hasGrown = true;
   /** The certificate with which this host last compared its own commits. */
   #compared: CommitCertificate | undefined;
-  /** Bound: one call: the effects of one input. */
+  /** Bound: the effects of one input. */
   #effects: DagEffect[] = [];
 
   constructor(options: DagOptions) {
@@ -56,15 +56,15 @@ export class DagMachine {
     assert(config.keys.length === config.rule.n, "the rule fits the committee");
     this.#config = config;
     this.#self = signer?.author;
-    this.#waiting = new WaitingRoom(config.rule.n, (ref) => this.#tips.remember(ref));
+    this.#suspended = new WaitingRoom(config.rule.n, (ref) => this.#tips.remember(ref));
     this.#clock = new RoundClock(config.rule.parentQuorum);
-    this.#absence = new LeaderPatience(config.rule.n, config.rule.f + config.rule.c);
+    this.#leaderWait = new LeaderPatience(config.rule.n, config.rule.f + config.rule.c);
     this.#votes = new CommitVotes(config.rule.n, config.rule.f + 1);
     this.#ordering = new Ordering(config, this.#graph, this.#votes);
     this.admission = new Admission({
       n: config.rule.n,
       graph: this.#graph,
-      waiting: this.#waiting,
+      waiting: this.#suspended,
       tips: this.#tips,
       clock: this.#clock,
       votes: this.#votes,
@@ -73,18 +73,18 @@ export class DagMachine {
     this.blocks = new KnownBlocks({
       self: this.#self,
       graph: this.#graph,
-      waiting: this.#waiting,
+      waiting: this.#suspended,
       ordering: this.#ordering,
     });
-    const parts = {
+    const deps = {
       config,
       pacing,
       graph: this.#graph,
       clock: this.#clock,
-      absence: this.#absence,
+      absence: this.#leaderWait,
       queue: this.#queue,
     };
-    this.#proposer = signer && new Proposer({ ...parts, signer }, recovery);
+    this.#proposer = signer && new Proposer({ ...deps, signer }, recovery);
     this.#recover(recovery);
   }
 
@@ -93,7 +93,7 @@ export class DagMachine {
     return this.#ordering.last;
   }
 
-  /** Blocks of this round and below are forgotten. */
+  /** Blocks of this round and below are garbage-collected. */
   get horizon(): number {
     return this.#ordering.horizon;
   }
@@ -135,8 +135,8 @@ export class DagMachine {
   get sizes(): DagSizes {
     return {
       graph: this.#graph.size,
-      waiting: this.#waiting.size,
-      fullness: this.#waiting.fullness,
+      waiting: this.#suspended.size,
+      fullness: this.#suspended.fullness,
       pendingBytes: this.#queue.bytes,
       votes: this.#votes.size,
     };
@@ -161,21 +161,21 @@ export class DagMachine {
   step(input: DagInput, nowMs: number): readonly DagEffect[] {
     this.#effects = [];
     if (this.#ordering.violation === undefined) {
-      const paceMs = this.#time.read(nowMs);
-      this.#take(input, paceMs);
-      this.#order(paceMs);
-      this.#propose({ paceMs, wallMs: nowMs });
+      const monotonicMs = this.#time.read(nowMs);
+      this.#dispatch(input, monotonicMs);
+      this.#order(monotonicMs);
+      this.#propose({ monotonicMs, wallMs: nowMs });
       assert(this.round <= this.#graph.highestRound + 1, "a round follows one with blocks");
     }
     return this.#effects;
   }
 
-  #take(input: DagInput, paceMs: number): void {
+  #dispatch(input: DagInput, monotonicMs: number): void {
     switch (input.type) {
       case "block":
-        return this.#onBlock(input, paceMs);
+        return this.#onBlock(input, monotonicMs);
       case "certified":
-        return this.#onCertified(input, paceMs);
+        return this.#onCertified(input, monotonicMs);
       case "submit":
         assert(fitsPayload(input.segment), "a submission fits a block");
         return this.#queue.push(input);
@@ -184,12 +184,12 @@ export class DagMachine {
           .map((_, i) => Author(i))
           .filter((author) => author !== this.#self);
         if (this.#proposer !== undefined) this.#proposer.reachable = input.authors.size;
-        return this.#absence.update(input.authors, others);
+        return this.#leaderWait.update(input.authors, others);
       }
       case "standing":
         // The unordered payload of a pardoned writer justifies a round again.
         this.#ordering.reopen(this.#proposer?.setConvicted(input.corrupt) ?? new Set());
-        return this.#absence.shun(input.shunned);
+        return this.#leaderWait.shun(input.shunned);
       case "resume":
         return this.#proposer?.resume(input.minRound);
       case "suspend":
@@ -208,24 +208,30 @@ export class DagMachine {
   }
 
   /** Reads the votes in a block, then accepts or drops it (§4). */
-  #onBlock({ block, from, how }: Extract<DagInput, { type: "block" }>, paceMs: number): void {
+  #onBlock(
+    { block, from, how: delivery }: Extract<DagInput, { type: "block" }>,
+    monotonicMs: number,
+  ): void {
     // Votes are read before any drop, else lag would go unnoticed (pitfall 18).
     this.#votes.observe(block);
-    this.#noticeOwn(block.ref);
-    const { code, rival } = this.admission.judge(block, how);
-    assert((code === "TWIN_PUSHED") === (rival !== undefined), "a twin is refused for its rival");
-    if (rival !== undefined) this.#reportTwins(rival, block);
-    if (code === undefined) return this.#insert([{ block, from }], paceMs);
+    this.#detectAmnesia(block.ref);
+    const { code, rival: twin } = this.admission.judge(block, delivery);
+    assert(
+      (code === "TWIN_PUSHED") === (twin !== undefined),
+      "a refused twin has a conflicting block",
+    );
+    if (twin !== undefined) this.#reportTwins(twin, block);
+    if (code === undefined) return this.#insert([{ block, from }], monotonicMs);
     this.#effects.push({ type: "dropped", code, from });
-    const upon = code === "ON_REFUSED" ? block.header.parents[0] : undefined;
-    if (code === "TWIN_PUSHED" || upon !== undefined)
-      this.#waiting.refuse({ ref: block.ref, upon });
+    const refusedParent = code === "ON_REFUSED" ? block.header.parents[0] : undefined;
+    if (code === "TWIN_PUSHED" || refusedParent !== undefined)
+      this.#suspended.refuse({ ref: block.ref, upon: refusedParent });
     if (code !== "COMMIT_LAG" && code !== "FAR_FUTURE") return;
     this.#tips.remember(block.ref);
   }
 
-  /** Stops signing if this host does not remember an own block: there may be more of them (§12). */
-  #noticeOwn(ref: Ref): void {
+  /** Stops signing if this host does not remember one of its own blocks: there may be more of them (§12). */
+  #detectAmnesia(ref: Ref): void {
     if (ref.author !== this.#self || this.#proposer === undefined) return;
     const wasSigning = this.#proposer.isSigning;
     if (!this.#proposer.noticeOwn(ref.round)) return;
@@ -234,24 +240,24 @@ export class DagMachine {
     if (wasSigning) this.#effects.push({ type: "amnesia", round: ref.round });
   }
 
-  #reportTwins(one: VerifiedBlock, other: VerifiedBlock): void {
-    const { author, round } = other.ref;
-    assert(one.ref.author === author && one.ref.round === round, "twins share a slot");
-    assert(one.ref.digest !== other.ref.digest, "a block is not its own twin");
-    const [first, second] = [one.signed, other.signed];
+  #reportTwins(existing: VerifiedBlock, incoming: VerifiedBlock): void {
+    const { author, round } = incoming.ref;
+    assert(existing.ref.author === author && existing.ref.round === round, "twins share a slot");
+    assert(existing.ref.digest !== incoming.ref.digest, "a block is not its own twin");
+    const [first, second] = [existing.signed, incoming.signed];
     this.#effects.push({ type: "equivocation", first, second, author, round });
   }
 
   #onInventory({ refs, from }: Extract<DagInput, { type: "inventory" }>): void {
-    const here = (ref: Ref): boolean =>
+    const isIgnored = (ref: Ref): boolean =>
       !this.admission.isMissing(ref) || ref.round > this.#clock.round + limits.roundsAheadMax;
-    const lacking = refs.filter((ref) => !here(ref));
-    this.#waiting.advertise(lacking, from);
-    if (lacking.length > 0) this.#effects.push({ type: "missing", refs: lacking, from });
+    const missing = refs.filter((ref) => !isIgnored(ref));
+    this.#suspended.advertise(missing, from);
+    if (missing.length > 0) this.#effects.push({ type: "missing", refs: missing, from });
   }
 
-  /** Adds blocks whose parents are here, with the descendants that this completes. Parks the others (§5). */
-  #insert(arrivals: readonly Arrival[], paceMs: number): void {
+  /** Adds blocks whose parents are present, with the descendants that this completes. Suspends the others (§5). */
+  #insert(arrivals: readonly Arrival[], monotonicMs: number): void {
     const queue = [...arrivals];
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
       const { block, from } = next;
@@ -259,94 +265,95 @@ export class DagMachine {
       if (this.#graph.get(key) !== undefined || block.ref.round <= this.horizon) continue;
       const missing = block.header.parents.filter((parent) => this.admission.isMissing(parent));
       if (missing.length > 0) {
-        const fresh = this.#waiting.park(block, missing);
-        if (fresh.length > 0) this.#effects.push({ type: "missing", refs: fresh, from });
+        const newlyMissing = this.#suspended.park(block, missing);
+        if (newlyMissing.length > 0)
+          this.#effects.push({ type: "missing", refs: newlyMissing, from });
         continue;
       }
-      this.#add(block, paceMs);
+      this.#add(block, monotonicMs);
       this.#effects.push({ type: "persist-block", block });
-      for (const ready of this.#waiting.arrived(key)) queue.unshift({ block: ready, from });
+      for (const ready of this.#suspended.arrived(key)) queue.unshift({ block: ready, from });
     }
   }
 
-  #add(block: VerifiedBlock, paceMs: number, submissions: readonly Submission[] = []): Entry {
+  #add(block: VerifiedBlock, monotonicMs: number, submissions: readonly Submission[] = []): Entry {
     const { ref } = block;
     const [twin] = this.#graph.atSlot(ref.round, ref.author);
     if (twin !== undefined) this.#reportTwins(twin.block, block);
     const entry = entryOf(block, submissions);
-    assert(!this.#waiting.has(entry.key), "a block in the graph does not wait for parents");
+    assert(!this.#suspended.has(entry.key), "a block in the graph is not suspended");
     this.#graph.add(entry);
-    // An own block that this host lost with its disk, and got back from others.
+    // One of this host's blocks that it lost with its disk, and got back from others.
     if (ref.author === this.#self) this.#proposer?.learnOwn(ref);
-    // Payload of a cheater justifies no round. That of a first twin does: the other twin is not known yet.
-    const isCheat = twin !== undefined || this.#proposer?.isCorrupt(ref.author) === true;
-    this.#ordering.trackPayload(entry, !isCheat);
-    this.#isGrown = true;
-    this.#absence.came(ref.author, this.#clock.lateness(ref.round, paceMs));
-    this.#clock.observe(ref.round, ref.author, paceMs);
+    // Payload of a Byzantine writer justifies no round. That of a first twin does: the other twin is not known yet.
+    const isByzantine = twin !== undefined || this.#proposer?.isCorrupt(ref.author) === true;
+    this.#ordering.trackPayload(entry, !isByzantine);
+    this.#hasGrown = true;
+    this.#leaderWait.came(ref.author, this.#clock.lateness(ref.round, monotonicMs));
+    this.#clock.observe(ref.round, ref.author, monotonicMs);
     return entry;
   }
 
   /** Orders what the graph decides (§§8–9), and compares the order with the newest certificate (§11). */
-  #order(paceMs: number): void {
+  #order(monotonicMs: number): void {
     if (this.#ordering.violation !== undefined) return;
-    if (this.#isGrown) {
-      this.#isGrown = false;
-      this.#settle(this.#ordering.decide(), paceMs);
+    if (this.#hasGrown) {
+      this.#hasGrown = false;
+      this.#applyOutcome(this.#ordering.decide(), monotonicMs);
     }
     const { certified } = this.#votes;
     if (certified === this.#compared || this.#ordering.violation !== undefined) return;
     this.#compared = certified;
-    if (certified !== undefined) this.#settle(this.#ordering.compare(certified), paceMs);
+    if (certified !== undefined) this.#applyOutcome(this.#ordering.compare(certified), monotonicMs);
   }
 
-  #settle({ effects, lost, isPruned }: OrderingOutcome, paceMs: number): void {
+  #applyOutcome({ effects, lost, isPruned }: OrderingOutcome, monotonicMs: number): void {
     this.#effects.push(...effects);
     if (effects.some((effect) => effect.type === "accept" && effect.batch.payloads.length > 0))
       this.#proposer?.earnJoins();
     // Own blocks below the horizon are never ordered any more, so their payload is proposed again (pitfall 34).
     assert(lost.length === 0 || this.#proposer !== undefined, "only a writer loses payload");
     if (lost.length > 0) this.#queue.unshift(lost);
-    const released = isPruned ? this.#waiting.onHorizon(this.horizon) : [];
-    this.#resume(released, paceMs);
+    const released = isPruned ? this.#suspended.onHorizon(this.horizon) : [];
+    this.#unsuspend(released, monotonicMs);
   }
 
-  /** Inserts blocks that waited for parents. */
-  #resume(blocks: readonly VerifiedBlock[], paceMs: number): void {
+  /** Inserts blocks that were suspended. */
+  #unsuspend(blocks: readonly VerifiedBlock[], monotonicMs: number): void {
     const arrivals = blocks.map((block) => ({ block, from: block.ref.author }));
-    this.#insert(arrivals, paceMs);
+    this.#insert(arrivals, monotonicMs);
   }
 
-  #onCertified({ commits, certificate }: CertifiedRange, paceMs: number): void {
-    this.#isGrown = true;
+  #onCertified({ commits, certificate }: CertifiedRange, monotonicMs: number): void {
+    this.#hasGrown = true;
     this.#votes.restartAt(certificate);
     for (const certified of commits) {
-      if (certified.commit.index > this.#ordering.last.index) this.#adopt(certified, paceMs);
+      if (certified.commit.index > this.#ordering.last.index) this.#adopt(certified, monotonicMs);
       if (this.#ordering.violation !== undefined) return;
     }
     assert(this.lastCommit.index >= (commits.at(-1)?.commit.index ?? 0), "all commits are adopted");
   }
 
-  #adopt({ commit, blocks }: CertifiedCommit, paceMs: number): void {
+  #adopt({ commit, blocks }: CertifiedCommit, monotonicMs: number): void {
     const ordered: Entry[] = [];
     for (const block of blocks) {
       const key = refKey(block.ref);
-      this.#noticeOwn(block.ref);
-      this.#waiting.remove(key);
+      this.#detectAmnesia(block.ref);
+      this.#suspended.remove(key);
       const known = this.#graph.get(key);
       if (known !== undefined) {
         ordered.push(known);
         continue;
       }
-      ordered.push(this.#add(block, paceMs));
+      ordered.push(this.#add(block, monotonicMs));
       this.#effects.push({ type: "persist-block", block });
-      this.#resume(this.#waiting.arrived(key), paceMs);
+      this.#unsuspend(this.#suspended.arrived(key), monotonicMs);
     }
-    this.#settle(this.#ordering.adopt(commit, ordered), paceMs);
+    this.#applyOutcome(this.#ordering.adopt(commit, ordered), monotonicMs);
   }
 
   /** Releases the blocks that the proposer signs now, or schedules the next attempt (§6). */
-  #propose(now: { readonly paceMs: number; readonly wallMs: number }): void {
+  #propose(now: { readonly monotonicMs: number; readonly wallMs: number }): void {
     const proposer = this.#proposer;
     if (proposer === undefined || this.#isPaused) return;
     // A single writer is its own quorum: it continues until nothing is left to order.
@@ -362,34 +369,34 @@ export class DagMachine {
         this.#effects.push({ type: "needs-round" });
         return void this.#effects.push({
           type: "wake",
-          atMs: this.#time.toCaller(now.paceMs + stuckMs),
+          atMs: this.#time.toCaller(now.monotonicMs + stuckMs),
         });
       }
       if (proposal.kind === "wait") {
-        assert(proposal.untilMs >= now.paceMs, "a writer does not wait for the past");
+        assert(proposal.untilMs >= now.monotonicMs, "a writer does not wait for the past");
         return void this.#effects.push({
           type: "wake",
           atMs: this.#time.toCaller(proposal.untilMs),
         });
       }
-      this.#release(proposal.block, proposal.submissions, now.paceMs);
-      this.#order(now.paceMs);
+      this.#release(proposal.block, proposal.submissions, now.monotonicMs);
+      this.#order(now.monotonicMs);
     }
   }
 
-  /** Adds an own block and sends it. The effects make block and guard durable first. */
-  #release(block: VerifiedBlock, submissions: readonly Submission[], paceMs: number): void {
+  /** Adds one of this host's blocks and sends it. The effects make block and guard durable first. */
+  #release(block: VerifiedBlock, submissions: readonly Submission[], monotonicMs: number): void {
     assert(
       block.header.parents.every((parent) => !this.admission.isMissing(parent)),
       "an own block has all its parents in the graph",
     );
     this.#effects.push({ type: "persist-block", block });
     this.#effects.push({ type: "guard", round: block.ref.round, digest: block.ref.digest });
-    this.#add(block, paceMs, submissions);
+    this.#add(block, monotonicMs, submissions);
     this.#votes.observe(block);
     this.#effects.push({ type: "broadcast", block });
-    // A cheater that guessed the digest may have made blocks wait for this one.
-    this.#resume(this.#waiting.arrived(refKey(block.ref)), paceMs);
+    // A Byzantine writer that guessed the digest may have sent blocks that are suspended on this one.
+    this.#unsuspend(this.#suspended.arrived(refKey(block.ref)), monotonicMs);
   }
 
   /** Restores graph, order and own blocks from the log (§12). */

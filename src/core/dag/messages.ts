@@ -24,7 +24,7 @@ import { type CommitRange, commitRangeShape, commitRangeValue } from "./commit-r
 
 /** The messages by which writers agree on the order, one per frame. */
 export type DagMessage =
-  /** The first message on every link, in both directions. */
+  /** The handshake: the first message on every link, in both directions. */
   | {
       readonly type: "hello";
       readonly group: Digest;
@@ -40,13 +40,15 @@ export type DagMessage =
   | { readonly type: "block"; readonly wire: Uint8Array }
   | { readonly type: "fetch"; readonly refs: readonly Ref[] }
   | { readonly type: "blocks"; readonly wires: readonly Uint8Array[] }
-  /** Asks for one more round. Sent by a returning writer that has payload and may not sign the current round. */
+  /** Requests one more round. Sent by a recovering writer that has payload and may not sign the current round. */
   | { readonly type: "nudge" }
   | { readonly type: "sync"; readonly after: number }
   | { readonly type: "range"; readonly range: CommitRange }
-  /** Blocks that the sender has, though their author does not build on them. A receiver with a twin answers with it. */
+  /**
+   * Blocks that the sender has, though their author does not build on them. A receiver with a twin responds with it.
+   */
   | { readonly type: "seen"; readonly refs: readonly Ref[] }
-  /** Asks which blocks the receiver has from this round on. Sent by a host whose order stalls. */
+  /** Requests the list of the receiver's blocks from this round on. Sent by a host whose order stalls. */
   | { readonly type: "inventory-wanted"; readonly fromRound: number }
   | { readonly type: "inventory"; readonly refs: readonly Ref[] };
 
@@ -168,17 +170,17 @@ function blockFrame(wire: Uint8Array): Uint8Array {
   return frame;
 }
 
-/** Bound: constant: the message codes. */
-const numbers: ReadonlySet<number> = new Set(Object.values(codes));
-assert(numbers.size === Object.keys(codes).length, "every message has a code of its own");
-assert(numbers.size === Object.keys(shapes).length, "every message can be decoded");
-assert(Math.max(...numbers) < 24, "CBOR encodes a message code in one byte");
+/** Bound: the fixed set of message codes. */
+const knownCodes: ReadonlySet<number> = new Set(Object.values(codes));
+assert(knownCodes.size === Object.keys(codes).length, "every message has a code of its own");
+assert(knownCodes.size === Object.keys(shapes).length, "every message can be decoded");
+assert(Math.max(...knownCodes) < 24, "CBOR encodes a message code in one byte");
 assert(5 * limits.inventoryRefsMax < limits.decodeItemsMax, "decoders accept all inventories");
 
 /** Whether a frame is a {@link DagMessage}: a block, or a short array that begins with one of the codes. */
 export function isDagMessage(frame: Uint8Array): boolean {
   const [head = 0, code = -1] = frame;
-  return head === blockMark || (head > 0x80 && head < 0x98 && numbers.has(code));
+  return head === blockMark || (head > 0x80 && head < 0x98 && knownCodes.has(code));
 }
 
 /** Decodes a frame from a peer. Faults: MALFORMED_*, NOT_CANONICAL. */

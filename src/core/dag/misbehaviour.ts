@@ -34,14 +34,14 @@ export interface Equivocation extends SignedTwins {
   readonly round: number;
 }
 
-/** A block with a good signature that no correct host signs. `payload` is present only if it breaks the rules. */
+/** A validly signed block that no correct host would sign. `payload` is present only if it breaks the rules. */
 export interface SignedInvalidBlock {
   readonly kind: "invalid-block";
   readonly signed: SignedHeader;
   readonly payload: Uint8Array | undefined;
 }
 
-/** A proof that a writer cheated in the DAG. */
+/** A proof that a writer violated the DAG protocol. */
 export type DagMisbehaviour = Equivocation | SignedInvalidBlock;
 
 /** Builds the proof against the author of two different headers for one slot. */
@@ -53,7 +53,7 @@ export function equivocationOf(twins: {
   readonly second: SignedHeader;
 }): Equivocation {
   assert(!equalBytes(twins.first.bytes, twins.second.bytes), "twins are two different blocks");
-  const halfOf = ({ bytes: header, signature }: SignedHeader) => ({
+  const signedBody = ({ bytes: header, signature }: SignedHeader) => ({
     body: headerBodyDigest(header),
     signature,
   });
@@ -63,8 +63,8 @@ export function equivocationOf(twins: {
     author,
     epoch,
     round,
-    first: halfOf(twins.first),
-    second: halfOf(twins.second),
+    first: signedBody(twins.first),
+    second: signedBody(twins.second),
   };
 }
 
@@ -88,10 +88,10 @@ const equivocationKind: MisbehaviourKind<Equivocation> = {
   code: 0,
   value: (proof) => [proof.author, proof.epoch, proof.round, ...twinValues(proof)],
   shape: (value, what) => {
-    const [by, epoch, round, first, second] = fields(5)(value, what);
+    const [author, epoch, round, first, second] = fields(5)(value, what);
     return {
       kind: "equivocation",
-      author: authorShape(by, `${what}.author`),
+      author: authorShape(author, `${what}.author`),
       epoch: natural(2 ** 32 - 1)(epoch, `${what}.epoch`),
       round: natural(2 ** 32 - 1)(round, `${what}.round`),
       first: signedBodyShape(first, `${what}.first`),
@@ -117,38 +117,41 @@ const invalidBlockKind: MisbehaviourKind<SignedInvalidBlock> = {
 
 export const dagMisbehaviours: readonly MisbehaviourKind[] = [equivocationKind, invalidBlockKind];
 
-interface Judge {
+interface JudgeContext {
   readonly config: DagConfig;
   readonly verifier: Verifier;
 }
 
 /** Verifies a proof and names the writer that it convicts. Faults: NOT_PROVEN. */
-export function judgeDag(proof: DagMisbehaviour, by: Judge): Result<Finding> {
-  return proof.kind === "equivocation" ? judgeTwins(proof, by) : judgeInvalid(proof, by);
+export function judgeDag(proof: DagMisbehaviour, context: JudgeContext): Result<Finding> {
+  return proof.kind === "equivocation" ? judgeTwins(proof, context) : judgeInvalid(proof, context);
 }
 
-function judgeTwins(proof: Equivocation, { config, verifier }: Judge): Result<Finding> {
+function judgeTwins(proof: Equivocation, { config, verifier }: JudgeContext): Result<Finding> {
   const { author, epoch, round } = proof;
   const key = config.keys[author];
   if (key === undefined || epoch !== config.epoch || round < 1)
     return notProven("no such writer, epoch or round");
   const slot = { group: config.group, epoch, author, round } as SlotName;
-  const proves = areSignedTwins(proof, ({ body, signature }) =>
+  const isProven = areSignedTwins(proof, ({ body, signature }) =>
     verifier.verify(key, blockSigningBytes(slotIdentity(slot, body)), signature),
   );
-  if (!proves) return notProven("not two different blocks that the writer signed");
-  const deed = `signed two blocks of round ${round}`;
-  return ok({ author, offence: `${author} ${epoch} ${round}`, deed });
+  if (!isProven) return notProven("not two different blocks that the writer signed");
+  const description = `signed two blocks of round ${round}`;
+  return ok({ author, offence: `${author} ${epoch} ${round}`, deed: description });
 }
 
-function judgeInvalid({ signed, payload }: SignedInvalidBlock, by: Judge): Result<Finding> {
-  const { config, verifier } = by;
-  const bare = verifyBlock(wireOf(signed, new Uint8Array(0)), config, verifier);
+function judgeInvalid(
+  { signed, payload }: SignedInvalidBlock,
+  context: JudgeContext,
+): Result<Finding> {
+  const { config, verifier } = context;
+  const headerOnly = verifyBlock(wireOf(signed, new Uint8Array(0)), config, verifier);
   // One offence has one proof, so the proof includes a payload only if the header is valid.
-  if (payload !== undefined && !bare.ok && bare.error.by === "author")
+  if (payload !== undefined && !headerOnly.ok && headerOnly.error.by === "author")
     return notProven("the header itself is invalid, so the proof must not include the payload");
   const verified =
-    payload === undefined ? bare : verifyBlock(wireOf(signed, payload), config, verifier);
+    payload === undefined ? headerOnly : verifyBlock(wireOf(signed, payload), config, verifier);
   if (verified.ok) return notProven("the block is valid");
   const { error } = verified;
   if (error.by !== "author") return notProven(error.detail);

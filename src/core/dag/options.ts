@@ -9,7 +9,7 @@ export interface DagRecovery {
   readonly blocks: readonly VerifiedBlock[];
   /** Commits whose leaders are above the horizon, oldest first. */
   readonly commits: readonly Commit[];
-  /** Highest round that this identity ever signed, from the guard; 0 if none. */
+  /** Highest round that this identity ever signed, from the guard (the last-signed record); 0 if none. */
   readonly signedRound: number;
   /** False if the guard or the log cannot vouch for what this identity signed (`dag.md` §12). */
   readonly maySign: boolean;

@@ -11,13 +11,13 @@ import { horizonAfter, linearize, medianTime } from "./linearize.ts";
 
 /** Digests of own commits that are kept, to compare them with those that others vote for. */
 const digestsKept = 2000;
-assert(digestsKept >= limits.commitVotesMax, "the digests of all owed votes are kept");
+assert(digestsKept >= limits.commitVotesMax, "the digests of all pending votes are kept");
 assert(
   limits.payloadBytesMax + limits.headerBytesMax + 256 <= limits.commitBytesMax,
   "the largest block fits a commit",
 );
 
-/** The result of a call, for the machine to act on. */
+/** The result of a call, for the state machine to act on. */
 export interface OrderingOutcome {
   readonly effects: readonly DagEffect[];
   /** Own submissions whose blocks fell below the horizon unordered. They must be proposed again. */
@@ -31,10 +31,7 @@ export class Ordering {
   readonly #config: DagConfig;
   readonly #graph: Graph<Entry>;
   readonly #votes: CommitVotes;
-  /**
-   * Commit index → digest, of the newest {@link digestsKept} commits. Bound: `digestsKept` (2000) commits; the oldest
-   * is dropped.
-   */
+  /** Commit index → digest. Bound: the newest `digestsKept` (2000) commits. */
   readonly #digests = new Map<number, Digest>();
   /** The newest decided slot. */
   #cursor: SlotPlace = { round: 1, rank: -1 };
@@ -44,14 +41,19 @@ export class Ordering {
     readonly round: number;
     readonly tsMs: number;
   };
-  /** Bound: `commitVotesMax`; the oldest is dropped, and the next own block takes all. */
-  #owedVotes: CommitVote[] = [];
-  #owesPayloadVote = false;
+  /**
+   * Commit votes that this host has yet to cast. Bound: `commitVotesMax`; the oldest is dropped, and its next block
+   * takes all.
+   */
+  #pendingVotes: CommitVote[] = [];
+  #hasPendingPayloadVote = false;
   #openPayloads = 0;
   #violation: string | undefined;
-  /** Bound: one call: the caller takes them. */
+  /** Bound: the effects of one call. */
   #effects: DagEffect[] = [];
-  /** Bound: one call: own submissions in blocks that fell below the horizon; they return to the queue. */
+  /**
+   * This host's submissions in blocks that fell below the horizon. Bound: one call, which returns them to the queue.
+   */
   #lost: Submission[] = [];
   #isPruned = false;
 
@@ -94,9 +96,9 @@ export class Ordering {
     return this.#openPayloads > 0;
   }
 
-  /** Whether this host owes a vote on ordered payload. That justifies a round, soon. */
+  /** Whether this host has yet to vote for ordered payload. That justifies a round, after a short delay. */
   get owesVote(): boolean {
-    return this.#owesPayloadVote;
+    return this.#hasPendingPayloadVote;
   }
 
   /** Counts the payload of a block as open if it is worth another round. */
@@ -122,10 +124,10 @@ export class Ordering {
 
   /** Takes the commit votes for the next own block. They are returned once. */
   takeVotes(): readonly CommitVote[] {
-    const votes = this.#owedVotes;
-    this.#owedVotes = [];
-    this.#owesPayloadVote = false;
-    assert(votes.length <= limits.commitVotesMax, "the owed votes fit a header");
+    const votes = this.#pendingVotes;
+    this.#pendingVotes = [];
+    this.#hasPendingPayloadVote = false;
+    assert(votes.length <= limits.commitVotesMax, "the pending votes fit a header");
     return votes;
   }
 
@@ -141,7 +143,7 @@ export class Ordering {
         break;
       }
       assert(isNextSlot(this.#cursor, decision.slot, leadersPerRound), "no slot is left out");
-      // Skips move the cursor too, else trailing ones would be decided again for ever (pitfall 9).
+      // Skips move the cursor too; otherwise trailing ones would be decided again forever (pitfall 9).
       this.#cursor = decision.slot;
       if (decision.kind === "commit") this.#deliver(decision.block);
       if (this.#violation !== undefined) break;
@@ -165,14 +167,16 @@ export class Ordering {
   /** Halts if f+1 writers certified another commit than this host has at the same index (pitfall 8). */
   compare(certified: { readonly index: number; readonly digest: Digest }): OrderingOutcome {
     assert(this.#violation === undefined, "a halted host compares no commits");
-    const own = this.#digests.get(certified.index);
-    if (own !== undefined && own !== certified.digest) {
-      this.#halt(`commit ${certified.index} is ${own} here and certified as ${certified.digest}`);
+    const localDigest = this.#digests.get(certified.index);
+    if (localDigest !== undefined && localDigest !== certified.digest) {
+      this.#halt(
+        `commit ${certified.index} is ${localDigest} on this host but certified as ${certified.digest}`,
+      );
     }
     return this.#outcome();
   }
 
-  /** Restores the end of the order and the owed votes from the logged commits, oldest first. */
+  /** Restores the end of the order and the pending votes from the logged commits, oldest first. */
   recover(commits: readonly Commit[]): void {
     const lastCommit = commits.at(-1);
     if (lastCommit === undefined) return;
@@ -186,7 +190,7 @@ export class Ordering {
       tsMs: lastCommit.tsMs,
     };
     this.#cursor = this.#slotOf(lastCommit);
-    this.#owedVotes = commits.slice(-limits.commitVotesMax).map(({ index }) => ({
+    this.#pendingVotes = commits.slice(-limits.commitVotesMax).map(({ index }) => ({
       index,
       digest: defined(this.#digests.get(index), "a recent digest"),
     }));
@@ -206,11 +210,11 @@ export class Ordering {
       if (entry.isEmpty) continue;
       this.#close(entry);
       // All writers may have stopped before they voted for it. Then only votes after the restart can certify it.
-      if (commit.index > this.#votes.endorsedIndex) this.#owesPayloadVote = true;
+      if (commit.index > this.#votes.endorsedIndex) this.#hasPendingPayloadVote = true;
     }
   }
 
-  /** Takes what has changed since the last call. */
+  /** Returns and resets what has changed since the last call. */
   #outcome(): OrderingOutcome {
     this.#assertInvariants();
     const outcome = { effects: this.#effects, lost: this.#lost, isPruned: this.#isPruned };
@@ -224,8 +228,14 @@ export class Ordering {
     const { index, digest } = this.#last;
     const newest = this.#digests.get(index);
     assert(newest === digest || this.#digests.size === 0, "the last commit has its digest");
-    assert((this.#owedVotes.at(-1)?.index ?? index) === index, "the last owed vote is the newest");
-    assert(!this.#owesPayloadVote || this.#owedVotes.length > 0, "an owed vote can be cast");
+    assert(
+      (this.#pendingVotes.at(-1)?.index ?? index) === index,
+      "the last pending vote is the newest",
+    );
+    assert(
+      !this.#hasPendingPayloadVote || this.#pendingVotes.length > 0,
+      "a pending vote can be cast",
+    );
   }
 
   #halt(detail: string): void {
@@ -280,9 +290,9 @@ export class Ordering {
     this.#last = { index: commit.index, digest, round: commit.leader.round, tsMs: commit.tsMs };
     this.#effects.push({ type: "persist-commit", commit, bytes });
     const payloads = ordered.flatMap((entry) => this.#order(entry));
-    this.#owedVotes.push({ index: commit.index, digest });
-    if (this.#owedVotes.length > limits.commitVotesMax) this.#owedVotes.shift();
-    if (payloads.length > 0) this.#owesPayloadVote = true;
+    this.#pendingVotes.push({ index: commit.index, digest });
+    if (this.#pendingVotes.length > limits.commitVotesMax) this.#pendingVotes.shift();
+    if (payloads.length > 0) this.#hasPendingPayloadVote = true;
     this.#effects.push({
       type: "accept",
       batch: { index: commit.index, digest, tsMs: commit.tsMs, payloads },
@@ -300,17 +310,19 @@ export class Ordering {
     return [{ author: entry.ref.author, segments: entry.block.segments, tickets }];
   }
 
-  /** Halts if f+1 writers voted for another digest: one of them is honest, so this host must not go on (pitfall 8). */
+  /** Halts if f+1 writers voted for another digest: one of them is honest, so this host must stop (pitfall 8). */
   #conflicts(index: number, digest: Digest): boolean {
     const { certified } = this.#votes;
-    const rivals = [...this.#votes.tally(index)].filter(
+    const conflicts = [...this.#votes.tally(index)].filter(
       ([other, count]) => other !== digest && count > this.#config.rule.f,
     );
     if (certified?.index === index && certified.digest !== digest)
-      rivals.push([certified.digest, certified.voters.length]);
-    const [rival] = rivals;
-    if (rival === undefined) return false;
-    this.#halt(`commit ${index} is ${digest} here and ${rival[0]} at ${rival[1]} writers`);
+      conflicts.push([certified.digest, certified.voters.length]);
+    const [conflict] = conflicts;
+    if (conflict === undefined) return false;
+    this.#halt(
+      `commit ${index} is ${digest} on this host but ${conflict[0]} at ${conflict[1]} writers`,
+    );
     return true;
   }
 

@@ -32,7 +32,7 @@ export function headersValue(blocks: readonly Block[]): Value {
   return blocks.map(({ signed }) => signedHeaderValue(signed));
 }
 
-/** Reads {@link outlineValue} from any source, and verifies only its form. */
+/** Reads an untrusted {@link outlineValue}, and verifies only its form. */
 export const outlineShape: Shape<readonly OutlinedCommit[]> = list((value, what) => {
   const [commit, headers] = fields(2)(value, what);
   return {

@@ -8,7 +8,7 @@ assert(completeKept > limits.gcRounds, "lateness is known for the rounds above t
 export class RoundClock {
   readonly #quorum: number;
   #round = 1;
-  /** Bound: the present round and those above it in the graph; a complete round removes those up to it. */
+  /** Bound: the current round and those above it in the graph; a complete round removes those up to it. */
   #authors = new Map<number, Set<Author>>();
   #advancedAtMs = 0;
   /** Round → when it had its quorum. Bound: `completeKept` (256) rounds; a jump leaves at most 256 old entries. */
@@ -56,72 +56,73 @@ export class RoundClock {
   }
 }
 
-/** For how many rounds a leader is not awaited after it let this host wait in vain. */
-const backOffRounds = { least: 256, most: 8192 };
+/** For how many rounds a leader is not awaited after it caused a leader timeout. */
+const backoffRounds = { min: 256, max: 8192 };
 
 /**
- * Exponential back-off for leaders that skip rounds. Without it, a writer that skips a round now and then, punctual
- * otherwise, would cost everybody a full leader time-out each time. Every further miss doubles the number of rounds for
- * which the author is not awaited. That number halves for every such span in which the author is awaited and comes.
+ * Exponential backoff for leaders that skip rounds. Without it, an otherwise punctual writer that skips a round now and
+ * then would cost every writer a full leader timeout each time. Every further miss doubles the number of rounds for
+ * which the author is not awaited. That number halves for every such span in which the author is awaited and delivers.
  */
-class LeaderBackOff {
+class LeaderBackoff {
   /** Bound: one per writer. */
-  readonly #terms = new Map<Author, { readonly rounds: number; readonly endRound: number }>();
+  readonly #penalties = new Map<Author, { readonly rounds: number; readonly endRound: number }>();
 
   missed(author: Author, round: number): void {
-    const last = this.#terms.get(author);
+    const last = this.#penalties.get(author);
     if (last !== undefined && round < last.endRound) return;
     const halvings = last === undefined ? 0 : Math.floor((round - last.endRound) / last.rounds);
     const rounds = last === undefined ? 0 : (2 * last.rounds) / 2 ** halvings;
-    const term = Math.max(backOffRounds.least, Math.min(Math.round(rounds), backOffRounds.most));
-    this.#terms.set(author, { rounds: term, endRound: round + term });
+    const duration = Math.max(backoffRounds.min, Math.min(Math.round(rounds), backoffRounds.max));
+    this.#penalties.set(author, { rounds: duration, endRound: round + duration });
   }
 
-  /** Authors that are not awaited in `round`, those with the longest back-off first. */
+  /** Authors that are not awaited in `round`, those with the longest backoff first. */
   at(round: number): Author[] {
-    const terms = [...this.#terms].filter(([, { endRound }]) => round < endRound);
-    return terms.sort(([, a], [, b]) => b.rounds - a.rounds).map(([author]) => author);
+    const penalties = [...this.#penalties].filter(([, { endRound }]) => round < endRound);
+    return penalties.sort(([, a], [, b]) => b.rounds - a.rounds).map(([author]) => author);
   }
 }
 
 /** Weight of the newest block in the moving average of a writer's lateness. */
 const newestWeight = 1 / 8;
-/** A block counts as no later than this, milliseconds. */
-const lateMostMs = 1000;
+/** Cap on the lateness of one block, milliseconds. */
+const latenessMaxMs = 1000;
 /** A writer is too late to wait for beyond this multiple of the others' lateness, plus a few milliseconds. */
-const lateTimes = 4;
-const lateSpareMs = 40;
+const latenessFactor = 4;
+const latenessSlackMs = 40;
 
 /**
- * Chooses the writers that this host does not wait for. In order of preference: those proven to cheat, the unreachable
- * ones (the longest absent first), those that skipped a round in which they were awaited, those that this host
- * considers dead or suspects, and those whose blocks come much later after their round's quorum than the others'. It
- * leaves out at most `most` writers, unless more are proven to cheat. That bound keeps liveness: once the network is
- * stable, all correct hosts await some common leader. If `most` writers cheat, all others are awaited.
+ * Chooses the leaders that this host does not wait for. In order of preference: those proven to be Byzantine, the
+ * unreachable ones (the longest absent first), those that skipped a round in which they were awaited, those that this
+ * host considers dead or suspects, and those whose blocks arrive much later after their round's quorum than the
+ * others'. It leaves out at most `ignoredMax` writers, unless more are proven to be Byzantine. That bound keeps
+ * liveness: once the network is stable, all correct hosts await some common leader. If `ignoredMax` writers are
+ * convicted, all others are awaited.
  */
 export class LeaderPatience {
-  readonly #most: number;
+  readonly #ignoredMax: number;
   /** Index, by ascending lateness, of the slowest writer that can never count as too late. */
-  readonly #punctual: number;
+  readonly #baselineIndex: number;
   /** Unreachable authors, the longest absent first. Bound: the writers; one that returns is removed. */
   #absent: Author[] = [];
   /** Writers that this host believes to have failed, the likeliest first. Bound: the writers. */
-  #shunned: readonly Author[] = [];
-  /** Bound: one time per writer. */
+  #suspected: readonly Author[] = [];
+  /** Moving average of each writer's lateness. Bound: one per writer. */
   readonly #lateMs = new Map<Author, number>();
-  readonly #backOff = new LeaderBackOff();
+  readonly #backoff = new LeaderBackoff();
   /** Bound: the writers. */
-  #corrupt: ReadonlySet<Author> = new Set();
+  #convicted: ReadonlySet<Author> = new Set();
   /** Bound: the writers; computed for each round. */
   #ignored: ReadonlySet<Author> | undefined;
   /** The round for which {@link #ignored} was computed. */
   #ignoredIn = 0;
 
-  /** `n` counts this host; `most` bounds the writers that are left out. */
-  constructor(n: number, most: number) {
-    assert(most >= 0 && most < n, "some writer is always awaited");
-    this.#most = most;
-    this.#punctual = n - 2 - most;
+  /** `n` counts this host; `ignoredMax` bounds the writers that are left out. */
+  constructor(n: number, ignoredMax: number) {
+    assert(ignoredMax >= 0 && ignoredMax < n, "some writer is always awaited");
+    this.#ignoredMax = ignoredMax;
+    this.#baselineIndex = n - 2 - ignoredMax;
   }
 
   update(reachable: ReadonlySet<Author>, others: readonly Author[]): void {
@@ -137,55 +138,55 @@ export class LeaderPatience {
 
   convict(authors: ReadonlySet<Author>): void {
     this.#ignored = undefined;
-    this.#corrupt = authors;
+    this.#convicted = authors;
   }
 
   /** Sets the writers that this host believes to have failed, the likeliest first. */
   shun(authors: readonly Author[]): void {
     this.#ignored = undefined;
-    this.#shunned = authors;
+    this.#suspected = authors;
   }
 
-  /** Records that a block of `author` came `lateMs` after its round had a quorum. */
+  /** Records that a block of `author` arrived `lateMs` after its round had a quorum. */
   came(author: Author, lateMs: number): void {
     assert(lateMs >= 0, "no block is late by a negative time");
     const before = this.#lateMs.get(author);
     if (before === undefined) return;
     this.#ignored = undefined;
-    const after = before + newestWeight * (Math.min(lateMs, lateMostMs) - before);
-    assert(after >= 0 && after <= lateMostMs, "an average is in the range of its values");
+    const after = before + newestWeight * (Math.min(lateMs, latenessMaxMs) - before);
+    assert(after >= 0 && after <= latenessMaxMs, "an average is in the range of its values");
     this.#lateMs.set(author, after);
   }
 
-  /** Records that an awaited leader had no block in `round` when the leader time-out expired. */
+  /** Records that an awaited leader had no block in `round` when the leader timeout expired. */
   missed(author: Author, round: number): void {
     this.#ignored = undefined;
-    this.#backOff.missed(author, round);
+    this.#backoff.missed(author, round);
   }
 
   isAwaited(author: Author, round: number): boolean {
     if (this.#ignored === undefined || this.#ignoredIn !== round) {
-      const ways = [this.#absent, this.#backOff.at(round), this.#shunned, this.#late()];
-      const others = [...new Set(ways.flat())].filter((one) => !this.#corrupt.has(one));
-      const left = Math.max(0, this.#most - this.#corrupt.size);
-      this.#ignored = new Set([...this.#corrupt, ...others.slice(0, left)]);
+      const groups = [this.#absent, this.#backoff.at(round), this.#suspected, this.#late()];
+      const others = [...new Set(groups.flat())].filter((other) => !this.#convicted.has(other));
+      const remaining = Math.max(0, this.#ignoredMax - this.#convicted.size);
+      this.#ignored = new Set([...this.#convicted, ...others.slice(0, remaining)]);
       this.#ignoredIn = round;
       assert(
-        this.#ignored.size <= Math.max(this.#most, this.#corrupt.size),
+        this.#ignored.size <= Math.max(this.#ignoredMax, this.#convicted.size),
         "only convicted writers exceed the bound",
       );
     }
     return !this.#ignored.has(author);
   }
 
-  /** Writers whose blocks come too late, the latest first. */
+  /** Writers whose blocks arrive too late, the latest first. */
   #late(): Author[] {
     const byLateness = [...this.#lateMs].sort(([, a], [, b]) => a - b);
-    const limitMs = lateTimes * (byLateness[this.#punctual]?.[1] ?? 0) + lateSpareMs;
+    const limitMs = latenessFactor * (byLateness[this.#baselineIndex]?.[1] ?? 0) + latenessSlackMs;
     const late = byLateness.filter(
       ([author, ms]) => ms > limitMs && !this.#absent.includes(author),
     );
-    assert(late.length <= this.#most, "few writers count as late");
+    assert(late.length <= this.#ignoredMax, "few writers count as late");
     return late.map(([author]) => author).reverse();
   }
 }
@@ -193,20 +194,21 @@ export class LeaderPatience {
 /** Rounds in a row that a host joins at once although it needs none of them. */
 const joinsMax = 16;
 /** Joins earned when payload is ordered, since it may take a few more rounds to settle. */
-const joinsPerWork = 4;
-/** Time that earns one join, milliseconds. It bounds how fast one cheater can drive an idle network. */
+const joinsPerCommit = 4;
+/** Time that earns one join, milliseconds. It bounds how fast one Byzantine writer can drive an idle network. */
 const joinEveryMs = 1000;
 
 /**
  * Limits how often a host joins rounds that others began and it does not need. It joins at once while it has credit, so
- * that nobody waits for it as a leader. Once the credit is used up, it joins one round every {@link joinEveryMs}.
+ * that no writer has to wait for it as a leader. Once the credit is used up, it joins one round every {@link
+ * joinEveryMs}.
  */
 export class JoinBudget {
   #credit = joinsMax;
   #filledAtMs = 0;
 
   earn(): void {
-    this.#credit = Math.min(joinsMax, this.#credit + joinsPerWork);
+    this.#credit = Math.min(joinsMax, this.#credit + joinsPerCommit);
   }
 
   /** Takes one join, or returns when the next one is available. */

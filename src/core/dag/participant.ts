@@ -37,29 +37,29 @@ import { vitalsOf } from "./vitals.ts";
 type Frame = Extract<ConsensusInput, { type: "message" }>;
 type Hello = Extract<DagMessage, { type: "hello" }>;
 
-/** Rate limit per peer for small questions: each costs this host an answer, or a round. */
-const questions = { everyMs: 50, atOnce: 32 };
-/** Bound: constant: three types. */
-const questionTypes: ReadonlySet<string> = new Set(["nudge", "seen", "inventory-wanted"]);
+/** Rate limit per peer for small requests: each costs this host a response, or a round. */
+const smallRequestRate = { everyMs: 50, atOnce: 32 };
+/** Bound: these three message types. */
+const smallRequestTypes: ReadonlySet<string> = new Set(["nudge", "seen", "inventory-wanted"]);
 
 /**
- * A writer's part in the DAG. Connects the consensus machine to the messages between writers, to the requests for
- * missing blocks and commits, and to crash recovery.
+ * One writer's instance of the DAG. Connects the consensus state machine to the messages between writers, to the
+ * requests for missing blocks and commits, and to crash recovery.
  */
 export class DagParticipant implements Consensus {
   readonly #config: DagConfig;
   readonly #self: Author;
   readonly #dag: DagMachine;
   readonly #time = new MonotonicClock();
-  readonly #asking: Asking;
+  readonly #requests: Asking;
   readonly #crashRecovery: CrashRecovery;
   readonly #intake: Intake;
   /** Bound: one per writer; a lost or refused link removes it. */
   readonly #streams = new Map<Author, Stream>();
-  readonly #questions = new Allowance<Author>(questions);
-  readonly #greetings: FirstGreetings;
-  /** Whether this host only waits for greetings. It takes requests meanwhile. */
-  #isMeeting = false;
+  readonly #requestLimiter = new Allowance<Author>(smallRequestRate);
+  readonly #handshakes: FirstGreetings;
+  /** Whether this host is only waiting for handshakes. It accepts submissions meanwhile. */
+  #isAwaitingHandshakes = false;
   #certifiedIndex = 0;
   /** Whether this host joined a group that split off. It signs nothing for this group any more. */
   #hasLeft: boolean;
@@ -67,8 +67,8 @@ export class DagParticipant implements Consensus {
   #hasSigned = false;
   #step = new StepBuilder<ConsensusRecord, ConsensusEffect>();
 
-  constructor(config: DagConfig, parts: ParticipantParts) {
-    const { author, sign, verifier, pacing, records, guard, hasLeft, seed } = parts;
+  constructor(config: DagConfig, deps: ParticipantParts) {
+    const { author, sign, verifier, pacing, records, guard, hasLeft, seed } = deps;
     assert(author < config.keys.length, "a participant is one of the writers");
     this.#config = config;
     this.#self = author;
@@ -81,19 +81,25 @@ export class DagParticipant implements Consensus {
         blocks: records.flatMap((record) => blockOf(record) ?? []),
         commits: records.flatMap((record) => commitOf(record) ?? []),
         signedRound: guard,
-        maySign: parts.maySign && !hasLeft,
+        maySign: deps.maySign && !hasLeft,
       },
     });
-    this.#asking = new Asking(new Prng(seed), parts.onItsWayMs);
-    this.#crashRecovery = new CrashRecovery(config.rule.parentQuorum, !parts.maySign);
-    this.#greetings = new FirstGreetings(config.keys.length, config.rule.parentQuorum);
-    const { stateTransfer, gaps } = this.#asking;
-    this.#intake = new Intake({ config, verifier, dag: this.#dag, stateTransfer, gaps });
+    this.#requests = new Asking(new Prng(seed), deps.onItsWayMs);
+    this.#crashRecovery = new CrashRecovery(config.rule.parentQuorum, !deps.maySign);
+    this.#handshakes = new FirstGreetings(config.keys.length, config.rule.parentQuorum);
+    const { stateTransfer, gaps: synchroniser } = this.#requests;
+    this.#intake = new Intake({
+      config,
+      verifier,
+      dag: this.#dag,
+      stateTransfer,
+      gaps: synchroniser,
+    });
   }
 
   get progress(): Consensus["progress"] {
     const { round, wantsRound: isWanted, signedRound, lastCommit } = this.#dag;
-    // Once this host has signed in a round for payload, the others owe their blocks of that round.
+    // Once this host has signed in a round for payload, the others are expected to sign that round too.
     const isBegun = isWanted && signedRound >= round;
     return { round: isBegun ? round + 1 : round, lastCommit: lastCommit.index, isWanted };
   }
@@ -106,9 +112,9 @@ export class DagParticipant implements Consensus {
     return vitalsOf({
       n: this.#config.keys.length,
       dag: this.#dag,
-      asking: this.#asking,
+      asking: this.#requests,
       crashRecovery: this.#crashRecovery,
-      isPaused: this.#dag.isPaused && !this.#isMeeting,
+      isPaused: this.#dag.isPaused && !this.#isAwaitingHandshakes,
     });
   }
 
@@ -117,8 +123,8 @@ export class DagParticipant implements Consensus {
     return this.#dag.horizon;
   }
 
-  recent({ place, digest }: RecordName): Uint8Array | undefined {
-    return this.#dag.blocks.at(place).find(({ ref }) => ref.digest === digest)?.wire;
+  recent({ place: round, digest }: RecordName): Uint8Array | undefined {
+    return this.#dag.blocks.at(round).find(({ ref }) => ref.digest === digest)?.wire;
   }
 
   newest(): Value {
@@ -131,9 +137,9 @@ export class DagParticipant implements Consensus {
 
   step(input: ConsensusInput, nowMs: number): ConsensusStep {
     this.#step = new StepBuilder();
-    this.#pause(nowMs);
-    this.#take(input, nowMs);
-    this.#noteCertified();
+    this.#updatePause(nowMs);
+    this.#dispatch(input, nowMs);
+    this.#reportCertificate();
     this.#assertInvariants();
     return this.#step;
   }
@@ -145,9 +151,9 @@ export class DagParticipant implements Consensus {
       ref.round <= this.#dag.horizon || this.#dag.block(ref) !== undefined;
     const minRound = this.#hasLeft ? undefined : this.#crashRecovery.resume(hasSeen);
     if (minRound !== undefined) this.#stepDag({ type: "resume", minRound }, nowMs);
-    this.#ask(this.#time.read(nowMs));
-    this.#pause(nowMs);
-    this.#noteCertified();
+    this.#sendRequests(this.#time.read(nowMs));
+    this.#updatePause(nowMs);
+    this.#reportCertificate();
     this.#assertInvariants();
     return this.#step;
   }
@@ -162,13 +168,13 @@ export class DagParticipant implements Consensus {
     assert(this.#streams.size < this.#config.keys.length, "only other writers have streams");
   }
 
-  #take(input: ConsensusInput, nowMs: number): void {
+  #dispatch(input: ConsensusInput, nowMs: number): void {
     switch (input.type) {
       case "peer-up":
-        return this.#greet(input.peer);
+        return this.#sendHello(input.peer);
       case "peer-down":
         this.#streams.delete(input.peer);
-        return this.#asking.forget(input.peer);
+        return this.#requests.forget(input.peer);
       case "peer-refused":
         return void this.#streams.delete(input.peer);
       case "message":
@@ -188,7 +194,7 @@ export class DagParticipant implements Consensus {
   }
 
   /** Reports the newest certificate, once. */
-  #noteCertified(): void {
+  #reportCertificate(): void {
     const { certified } = this.#dag;
     if (certified === undefined || certified.index <= this.#certifiedIndex) return;
     this.#certifiedIndex = certified.index;
@@ -197,10 +203,11 @@ export class DagParticipant implements Consensus {
 
   // ── peers ──
 
-  /** Peers that said hello. */
+  /** Peers that have completed the handshake. */
   get #reachable(): ReadonlySet<Author> {
     const authors = new Set<Author>();
-    for (const { isGreeted, author } of this.#streams.values()) if (isGreeted) authors.add(author);
+    for (const { isGreeted: hasHandshake, author } of this.#streams.values())
+      if (hasHandshake) authors.add(author);
     return authors;
   }
 
@@ -221,7 +228,7 @@ export class DagParticipant implements Consensus {
     this.#step.effects.push({ type: "dropped", code, peer });
   }
 
-  #greet(peer: Author): void {
+  #sendHello(peer: Author): void {
     const hello = helloOf(this.#dag, this.#config, { self: this.#self, peer });
     const { fromRound } = hello;
     this.#streams.set(peer, { author: peer, isGreeted: false, lastPushedRound: fromRound });
@@ -236,10 +243,10 @@ export class DagParticipant implements Consensus {
     const { type } = message.value;
     if (!stream.isGreeted && type !== "hello") return this.#fault(peer, "NO_HELLO");
     this.#step.effects.push({ type: "heard", peer });
-    if (questionTypes.has(type) && !this.#questions.take(peer, this.#time.read(nowMs)))
+    if (smallRequestTypes.has(type) && !this.#requestLimiter.take(peer, this.#time.read(nowMs)))
       return this.#dropped(peer, "TOO_OFTEN");
     if (isRelayed && message.value.type === "block")
-      return this.#takeAll(peer, this.#intake.pushed(stream, message.value.wire, true), nowMs);
+      return this.#applyAll(peer, this.#intake.pushed(stream, message.value.wire, true), nowMs);
     this.#onMessage(stream, message.value, nowMs);
   }
 
@@ -249,7 +256,7 @@ export class DagParticipant implements Consensus {
       case "hello":
         return this.#onHello(stream, message, nowMs);
       case "block":
-        return this.#takeAll(peer, this.#intake.pushed(stream, message.wire), nowMs);
+        return this.#applyAll(peer, this.#intake.pushed(stream, message.wire), nowMs);
       case "fetch":
         return void this.#step.effects.push({
           type: "serve-records",
@@ -257,29 +264,29 @@ export class DagParticipant implements Consensus {
           names: message.refs.map(nameOf),
         });
       case "blocks":
-        return this.#takeAll(peer, this.#intake.fetched(peer, message.wires), nowMs);
+        return this.#applyAll(peer, this.#intake.fetched(peer, message.wires), nowMs);
       case "nudge":
         return this.#stepDag({ type: "nudge" }, nowMs);
       case "seen":
-        return this.#takeAll(peer, this.#intake.seen(message.refs), nowMs);
+        return this.#applyAll(peer, this.#intake.seen(message.refs), nowMs);
       case "inventory-wanted":
-        return this.#tellInventory(peer, message.fromRound, nowMs);
+        return this.#sendInventory(peer, message.fromRound, nowMs);
       case "inventory":
-        if (!this.#asking.antiEntropy.answered(peer)) return this.#fault(peer, "NOT_ASKED");
+        if (!this.#requests.antiEntropy.answered(peer)) return this.#fault(peer, "NOT_ASKED");
         return this.#stepDag({ type: "inventory", refs: message.refs, from: peer }, nowMs);
       case "sync":
         return void this.#step.effects.push({ type: "serve-range", peer, after: message.after });
       case "range": {
-        const taken = this.#intake.range(peer, message.range, this.#time.read(nowMs));
-        return this.#takeAll(peer, taken, nowMs);
+        const results = this.#intake.range(peer, message.range, this.#time.read(nowMs));
+        return this.#applyAll(peer, results, nowMs);
       }
       default:
         return unreachable(message);
     }
   }
 
-  #tellInventory(peer: Author, fromRound: number, nowMs: number): void {
-    if (this.#asking.antiEntropy.mayTell(peer, this.#time.read(nowMs)))
+  #sendInventory(peer: Author, fromRound: number, nowMs: number): void {
+    if (this.#requests.antiEntropy.mayTell(peer, this.#time.read(nowMs)))
       this.#send(peer, { type: "inventory", refs: this.#dag.blocks.inventory(fromRound) });
   }
 
@@ -292,33 +299,33 @@ export class DagParticipant implements Consensus {
     }
     if (stream.isGreeted) return this.#fault(peer, "SECOND_HELLO");
     stream.isGreeted = true;
-    this.#asking.gaps.lookAgain();
-    this.#asking.stateTransfer.hint(peer, hello.lastCommit);
-    this.#learnOfSelf(peer, hello, nowMs);
-    this.#greetings.hear(peer);
-    this.#pause(nowMs);
+    this.#requests.gaps.lookAgain();
+    this.#requests.stateTransfer.hint(peer, hello.lastCommit);
+    this.#checkOwnBlocks(peer, hello, nowMs);
+    this.#handshakes.hear(peer);
+    this.#updatePause(nowMs);
     for (const { wire } of this.#dag.blocks.ownAbove(hello.fromRound))
       this.#send(peer, { type: "block", wire });
     this.#step.effects.push({ type: "greeted", peer });
   }
 
   /**
-   * Pauses signing while the disk may be an old copy: this host has not signed since its start, and it has not met the
-   * others, or is far behind them.
+   * Pauses signing while the disk may be an old copy: this host has not signed since its start, and it is still waiting
+   * for handshakes, or is far behind its peers.
    */
-  #pause(nowMs: number): void {
+  #updatePause(nowMs: number): void {
     if (this.#hasSigned && !this.#dag.isPaused) return;
-    const isBehind = this.#asking.stateTransfer.isFarBehind(this.#dag.lastCommit.index);
-    this.#isMeeting = !this.#greetings.isOver(this.#time.read(nowMs)) && !isBehind;
-    const isPaused = !this.#hasSigned && (this.#isMeeting || isBehind);
+    const isBehind = this.#requests.stateTransfer.isFarBehind(this.#dag.lastCommit.index);
+    this.#isAwaitingHandshakes = !this.#handshakes.isOver(this.#time.read(nowMs)) && !isBehind;
+    const isPaused = !this.#hasSigned && (this.#isAwaitingHandshakes || isBehind);
     if (isPaused !== this.#dag.isPaused) this.#stepDag({ type: "pause", isPaused }, nowMs);
-    const { wakeAtMs } = this.#greetings;
+    const { wakeAtMs } = this.#handshakes;
     if (Number.isFinite(wakeAtMs))
       this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(wakeAtMs) });
   }
 
   /** Learns from a hello which blocks this host has signed. Starts crash recovery if it forgot some (`dag.md` §12). */
-  #learnOfSelf(peer: Author, hello: Hello, nowMs: number): void {
+  #checkOwnBlocks(peer: Author, hello: Hello, nowMs: number): void {
     const mine = this.#intake.refOf(hello.newestOfYou, this.#self);
     const theirs = this.#intake.refOf(hello.newestOfMe, peer);
     this.#crashRecovery.claim(peer, { mine, theirs });
@@ -328,27 +335,27 @@ export class DagParticipant implements Consensus {
     this.#stepDag({ type: "suspend" }, nowMs);
   }
 
-  #takeAll(peer: Author, taken: Iterable<IntakeResult>, nowMs: number): void {
-    for (const one of taken) {
-      if (one.kind === "input") this.#stepDag(one.input, nowMs);
-      else if (one.kind === "fault") this.#fault(peer, one.code, one.detail);
-      else if (one.kind === "misbehaviour")
-        this.#step.effects.push({ type: "misbehaviour", proof: one.proof });
-      else if (one.kind === "seen") this.#broadcast({ type: "seen", refs: one.refs });
-      else if (one.kind === "reply") this.#send(peer, { type: "blocks", wires: one.wires });
-      else this.#dropped(peer, one.code);
+  #applyAll(peer: Author, results: Iterable<IntakeResult>, nowMs: number): void {
+    for (const result of results) {
+      if (result.kind === "input") this.#stepDag(result.input, nowMs);
+      else if (result.kind === "fault") this.#fault(peer, result.code, result.detail);
+      else if (result.kind === "misbehaviour")
+        this.#step.effects.push({ type: "misbehaviour", proof: result.proof });
+      else if (result.kind === "seen") this.#broadcast({ type: "seen", refs: result.refs });
+      else if (result.kind === "reply") this.#send(peer, { type: "blocks", wires: result.wires });
+      else this.#dropped(peer, result.code);
     }
   }
 
-  #ask(paceMs: number): void {
-    const asked = this.#asking.look(this.#dag, this.#reachable, paceMs);
-    for (const { peer, message } of asked.questions) this.#send(peer, message);
-    for (const atMs of asked.wakesAtMs)
+  #sendRequests(monotonicMs: number): void {
+    const due = this.#requests.look(this.#dag, this.#reachable, monotonicMs);
+    for (const { peer, message } of due.questions) this.#send(peer, message);
+    for (const atMs of due.wakesAtMs)
       if (Number.isFinite(atMs))
         this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(atMs) });
   }
 
-  // ── effects of the machine ──
+  // ── effects of the state machine ──
 
   #stepDag(input: DagInput, nowMs: number): void {
     for (const effect of this.#dag.step(input, nowMs)) this.#onDagEffect(effect);
@@ -380,7 +387,7 @@ export class DagParticipant implements Consensus {
       case "broadcast":
         return this.#broadcast({ type: "block", wire: effect.block.wire });
       case "missing":
-        return this.#asking.gaps.named(effect.refs, effect.from);
+        return this.#requests.gaps.named(effect.refs, effect.from);
       case "equivocation": {
         const proof = equivocationOf({ ...effect, epoch: this.#config.epoch });
         return void this.#step.effects.push({ type: "misbehaviour", proof });

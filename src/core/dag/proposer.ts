@@ -26,18 +26,21 @@ export interface DagSigner {
 }
 
 /** A missing leader counts as skipping a round only if its newest block is at most this many rounds old. */
-const leftOutMost = 16;
-assert(leftOutMost < limits.gcRounds, "the newest block of such a leader is in the graph");
+const skippedRoundsMax = 16;
+assert(skippedRoundsMax < limits.gcRounds, "the newest block of such a leader is in the graph");
 
-/** With fewer cheaters, blocks of the other honest writers suffice to commit leaders, whoever jumps over rounds. */
-const jumpersLeast = 3;
-/** Missed rounds for which a late writer still makes blocks. It makes them all at once. */
-const missedMost = 64;
+/**
+ * With fewer Byzantine writers, the blocks of the other honest ones suffice to commit leaders, even if some skip
+ * rounds.
+ */
+const roundJumpFaultsMin = 3;
+/** Limit on the missed rounds for which a late writer still makes blocks. It makes them all at once. */
+const backfilledRoundsMax = 64;
 
 /** Time without an own block after which the clocks of its parents may be old, milliseconds. */
 const pauseMs = 60_000;
 
-/** How long an owed commit vote waits for a block with payload to carry it, milliseconds. */
+/** How long a pending commit vote waits for a block with payload to carry it, milliseconds. */
 const voteDelayMs = 20;
 
 export interface ProposerParts {
@@ -63,12 +66,12 @@ export type Proposal =
 
 /** Decides when this writer proposes a block and on which parents, and never signs a round twice (`dag.md` §6, §12). */
 export class Proposer {
-  readonly #parts: ProposerParts;
+  readonly #deps: ProposerParts;
   /**
-   * Writers proven to cheat. An own block references theirs only if it lacks a parent quorum without them. Bound: the
-   * writers.
+   * Writers proven to be Byzantine. This host references their blocks only if it lacks a parent quorum without them.
+   * Bound: the writers.
    */
-  #corrupt: ReadonlySet<Author> = new Set();
+  #convicted: ReadonlySet<Author> = new Set();
   /** Author → round of its newest block that an own block references. Bound: one round per writer. */
   readonly #included = new Map<Author, number>();
   #lastOwn: { readonly ref: Ref; readonly atMs: number } | undefined;
@@ -81,17 +84,17 @@ export class Proposer {
   #resumedIn = Number.NEGATIVE_INFINITY;
   /** The last round in which a wanted block waited for missing leaders. */
   #waitedIn = 0;
-  #owedSinceMs: number | undefined;
+  #votePendingSinceMs: number | undefined;
   readonly #joins = new JoinBudget();
 
   constructor(
-    parts: ProposerParts,
-    from: { readonly signedRound: number; readonly maySign: boolean },
+    deps: ProposerParts,
+    recovered: { readonly signedRound: number; readonly maySign: boolean },
   ) {
-    assert(parts.signer.author < parts.config.rule.n, "a proposer is a writer of the committee");
-    this.#parts = parts;
-    this.#signedRound = from.signedRound;
-    this.#minRound = from.maySign ? 1 : Number.POSITIVE_INFINITY;
+    assert(deps.signer.author < deps.config.rule.n, "a proposer is a writer of the committee");
+    this.#deps = deps;
+    this.#signedRound = recovered.signedRound;
+    this.#minRound = recovered.maySign ? 1 : Number.POSITIVE_INFINITY;
   }
 
   get isSigning(): boolean {
@@ -100,7 +103,7 @@ export class Proposer {
 
   /** Whether the current round is below the first one that is safe to sign. */
   get isAhead(): boolean {
-    return this.#parts.clock.round < this.#minRound;
+    return this.#deps.clock.round < this.#minRound;
   }
 
   /** Highest round that this writer is known to have signed. */
@@ -112,7 +115,7 @@ export class Proposer {
     this.#reachable = count;
   }
 
-  /** Joins the current round on request of a returning writer, within the join budget. */
+  /** Joins the current round at the request of a recovering writer, within the join budget. */
   nudge(): void {
     this.#isNudged = true;
   }
@@ -122,16 +125,16 @@ export class Proposer {
     this.#joins.earn();
   }
 
-  /** Replaces the set of writers proven to cheat. Returns those that are pardoned by that. */
-  setConvicted(corrupt: ReadonlySet<Author>): ReadonlySet<Author> {
-    const pardoned = [...this.#corrupt].filter((author) => !corrupt.has(author));
-    this.#corrupt = corrupt;
-    this.#parts.absence.convict(corrupt);
+  /** Replaces the set of convicted writers. Returns those that this pardons. */
+  setConvicted(convicted: ReadonlySet<Author>): ReadonlySet<Author> {
+    const pardoned = [...this.#convicted].filter((author) => !convicted.has(author));
+    this.#convicted = convicted;
+    this.#deps.absence.convict(convicted);
     return new Set(pardoned);
   }
 
   isCorrupt(author: Author): boolean {
-    return this.#corrupt.has(author);
+    return this.#convicted.has(author);
   }
 
   suspend(): void {
@@ -143,8 +146,8 @@ export class Proposer {
    * newest own block in the graph.
    */
   resume(minRound: number): void {
-    const known = this.#parts.graph.newestOf(
-      this.#parts.signer.author,
+    const known = this.#deps.graph.newestOf(
+      this.#deps.signer.author,
       Number.POSITIVE_INFINITY,
     )?.ref;
     if (known !== undefined) this.learnOwn(known);
@@ -155,9 +158,9 @@ export class Proposer {
 
   /** Records the round of an own block that the log or a peer returned. Returns whether it was unknown. */
   noticeOwn(round: number): boolean {
-    const isNews = round > this.#signedRound;
+    const isUnknown = round > this.#signedRound;
     this.#signedRound = Math.max(this.#signedRound, round);
-    return isNews;
+    return isUnknown;
   }
 
   recoverOwn(block: VerifiedBlock): void {
@@ -168,7 +171,7 @@ export class Proposer {
 
   /** Records an own block that is in the graph. The next block builds on the newest of them. */
   learnOwn(ref: Ref): void {
-    assert(ref.author === this.#parts.signer.author, "a writer builds on its own blocks");
+    assert(ref.author === this.#deps.signer.author, "a writer builds on its own blocks");
     if (ref.round > (this.#lastOwn?.ref.round ?? 0))
       this.#lastOwn = { ref, atMs: Number.NEGATIVE_INFINITY };
     this.#signedRound = Math.max(this.#signedRound, ref.round);
@@ -176,8 +179,8 @@ export class Proposer {
   }
 
   /**
-   * Proposes a block, or tells what it waits for; `undefined` if there is nothing to propose. `isWanted`: payload waits
-   * for another round. A round that others began is joined in any case, within the join budget.
+   * Proposes a block, or returns what it waits for; `undefined` if there is nothing to propose. `isWanted`: payload
+   * waits for another round. A round that others began is joined in any case, within the join budget.
    */
   next(
     state: {
@@ -187,68 +190,68 @@ export class Proposer {
       readonly decidedRound: number;
       readonly votes: () => readonly CommitVote[];
     },
-    now: { paceMs: number; wallMs: number },
+    now: { monotonicMs: number; wallMs: number },
   ): Proposal | undefined {
-    const { clock } = this.#parts;
-    const round = state.isWanted ? this.#owedRound(state.decidedRound) : clock.round;
+    const { clock } = this.#deps;
+    const round = state.isWanted ? this.#nextRound(state.decidedRound) : clock.round;
     // Others may need this writer for their next quorum, so it does not wait for payload.
     if (round < this.#minRound) return this.isSigning ? { kind: "stuck" } : undefined;
-    if (round <= this.#signedRound || !this.#isHeard) return undefined;
-    // Nobody is awaited for a round that is over.
+    if (round <= this.#signedRound || !this.#hasQuorumLinks) return undefined;
+    // No leader is awaited for a round that is over.
     if (round < clock.round) return this.#sign(Round(round), state.votes(), now);
-    const wait = this.#waits(state, now.paceMs);
+    const wait = this.#waitReason(state, now.monotonicMs);
     if (wait === "idle") return undefined;
     return wait ?? this.#sign(Round(round), state.votes(), now);
   }
 
-  /** What a block of the current round waits for, if anything; `idle` if nobody needs one. */
-  #waits(
+  /** What a block of the current round waits for, if anything; `idle` if no block is needed. */
+  #waitReason(
     state: { readonly isWanted: boolean; readonly owesVote: boolean },
-    paceMs: number,
+    monotonicMs: number,
   ): "idle" | { readonly kind: "wait"; readonly untilMs: number } | undefined {
-    const { clock } = this.#parts;
-    const voteDue = this.#voteDueMs(state, paceMs);
-    const isWanted = state.isWanted || paceMs >= voteDue;
+    const { clock } = this.#deps;
+    const voteDue = this.#voteDueMs(state, monotonicMs);
+    const isWanted = state.isWanted || monotonicMs >= voteDue;
     if (!isWanted && !clock.isBegun && !this.#isNudged)
       return Number.isFinite(voteDue) ? { kind: "wait", untilMs: voteDue } : "idle";
-    const untilMs = this.#pauseUntilMs(clock.round, isWanted, paceMs);
+    const untilMs = this.#pauseUntilMs(clock.round, isWanted, monotonicMs);
     return untilMs === undefined ? undefined : { kind: "wait", untilMs };
   }
 
   /**
-   * The round of the next block while something is to be ordered. A writer that fell behind also makes the blocks of the
-   * rounds that have passed, unless the round two below is decided: they are votes for leaders. If honest writers jumped
-   * over rounds, three cheaters of ten could keep all leaders from being committed for ever [QXS].
+   * The round of the next block while something is to be ordered. A writer that fell behind also makes the blocks of
+   * the rounds that have passed, unless the round two below is decided: they are votes for leaders. If honest writers
+   * jumped over rounds, three Byzantine writers of ten could keep all leaders from being committed forever [QXS].
    */
-  #owedRound(decidedRound: number): number {
-    const { clock, config } = this.#parts;
-    if (config.rule.f < jumpersLeast) return clock.round;
+  #nextRound(decidedRound: number): number {
+    const { clock, config } = this.#deps;
+    if (config.rule.f < roundJumpFaultsMin) return clock.round;
     // The round of the newest decided slot may have others that are not decided yet.
     const first = Math.max(this.#signedRound + 1, this.#minRound, decidedRound + 2);
-    return Math.min(clock.round, Math.max(first, clock.round - missedMost));
+    return Math.min(clock.round, Math.max(first, clock.round - backfilledRoundsMax));
   }
 
   /**
-   * Returns until when the block must wait: for the least gap between own blocks, for missing leaders, or, if nothing
-   * wants the round, for credit in the join budget.
+   * Returns until when the block must wait: for the minimum gap between this host's blocks, for missing leaders, or, if
+   * nothing needs the round, for credit in the join budget.
    */
-  #pauseUntilMs(round: number, isWanted: boolean, paceMs: number): number | undefined {
-    const { clock, pacing } = this.#parts;
+  #pauseUntilMs(round: number, isWanted: boolean, monotonicMs: number): number | undefined {
+    const { clock, pacing } = this.#deps;
     const earliest = (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY) + pacing.minRoundMs;
-    if (paceMs < earliest) return earliest;
-    const patience = clock.advancedAtMs + pacing.leaderTimeoutMs;
-    if (this.#waitsForLeaders(round, isWanted, paceMs < patience)) return patience;
-    const join = isWanted ? undefined : this.#joins.take(paceMs);
+    if (monotonicMs < earliest) return earliest;
+    const deadlineMs = clock.advancedAtMs + pacing.leaderTimeoutMs;
+    if (this.#waitsForLeaders(round, isWanted, monotonicMs < deadlineMs)) return deadlineMs;
+    const join = isWanted ? undefined : this.#joins.take(monotonicMs);
     return join?.ok === false ? join.atMs : undefined;
   }
 
   /**
-   * Whether to wait for missing leaders of the round before. A leader that delayed a wanted block until the leader
-   * time-out is not awaited again for a while.
+   * Whether to wait for missing leaders of the round before. A leader that delayed a needed block until the leader
+   * timeout is not awaited again for a while.
    */
-  #waitsForLeaders(round: number, isWanted: boolean, isPatient: boolean): boolean {
+  #waitsForLeaders(round: number, isWanted: boolean, isBeforeDeadline: boolean): boolean {
     const missing = this.#missingLeaders(round - 1);
-    if (isPatient && missing.length > 0) {
+    if (isBeforeDeadline && missing.length > 0) {
       if (isWanted) this.#waitedIn = round;
       return true;
     }
@@ -258,48 +261,48 @@ export class Proposer {
 
   /** Reports a leader that skipped a round, unless its last block is so old that it may be offline or catching up. */
   #missed(author: Author, round: number): void {
-    const newest = this.#parts.graph.newestOf(author, Number.POSITIVE_INFINITY)?.ref.round ?? 0;
-    if (round - newest <= leftOutMost) this.#parts.absence.missed(author, round);
+    const newest = this.#deps.graph.newestOf(author, Number.POSITIVE_INFINITY)?.ref.round ?? 0;
+    if (round - newest <= skippedRoundsMax) this.#deps.absence.missed(author, round);
   }
 
   /** Whether a parent quorum is linked, so that others will build on the next block. */
-  get #isHeard(): boolean {
-    return this.#reachable >= this.#parts.config.rule.parentQuorum - 1;
+  get #hasQuorumLinks(): boolean {
+    return this.#reachable >= this.#deps.config.rule.parentQuorum - 1;
   }
 
   /**
-   * When an owed vote alone justifies a block; infinite without one. The vote waits a little, since a block with
+   * When a pending vote alone justifies a block; infinite without one. The vote waits a little, since a block with
    * payload may carry it at no cost.
    */
   #voteDueMs(
     state: { readonly isWanted: boolean; readonly owesVote: boolean },
-    paceMs: number,
+    monotonicMs: number,
   ): number {
-    if (!state.owesVote) this.#owedSinceMs = undefined;
-    else this.#owedSinceMs ??= paceMs;
-    return this.#owedSinceMs === undefined
+    if (!state.owesVote) this.#votePendingSinceMs = undefined;
+    else this.#votePendingSinceMs ??= monotonicMs;
+    return this.#votePendingSinceMs === undefined
       ? Number.POSITIVE_INFINITY
-      : this.#owedSinceMs + voteDelayMs;
+      : this.#votePendingSinceMs + voteDelayMs;
   }
 
   /** Awaited leaders that have no block in `round` yet. */
   #missingLeaders(round: number): Author[] {
     if (round < 1) return [];
-    const { config, graph, absence, signer } = this.#parts;
+    const { config, graph, absence: leaderWait, signer } = this.#deps;
     const leaders = leadersOf(round, config.rule.n, config.leadersPerRound);
     const authors = leaders.map(({ author }) => author);
     return authors.filter((author) => {
       if (author === signer.author) return false;
       // A writer that already has a block in a later round never makes one for this round.
       const newest = graph.newestOf(author, Number.POSITIVE_INFINITY)?.ref.round ?? 0;
-      return newest < round && absence.isAwaited(author, round);
+      return newest < round && leaderWait.isAwaited(author, round);
     });
   }
 
   #sign(
     round: Round,
     votes: readonly CommitVote[],
-    now: { paceMs: number; wallMs: number },
+    now: { monotonicMs: number; wallMs: number },
   ): Proposal {
     assert(round > this.#signedRound, "no round is signed twice");
     assert(round >= this.#minRound, "no round is signed that may have been signed before");
@@ -307,8 +310,8 @@ export class Proposer {
       votes.every(({ index }, i) => index > (votes[i - 1]?.index ?? 0)),
       "commit votes have rising indexes",
     );
-    const { config, signer, queue } = this.#parts;
-    const submissions = this.#isDatedBack(round, now.paceMs) ? [] : queue.take();
+    const { config, signer, queue } = this.#deps;
+    const submissions = this.#mayBeBackdated(round, now.monotonicMs) ? [] : queue.take();
     const segments = submissions.map((submission) => submission.segment);
     const payload = encodePayload(segments);
     assert(payload.length <= limits.payloadBytesMax, "a payload is within its limit");
@@ -336,19 +339,19 @@ export class Proposer {
     };
     this.#signedRound = round;
     this.#isNudged = false;
-    this.#lastOwn = { ref: block.ref, atMs: now.paceMs };
+    this.#lastOwn = { ref: block.ref, atMs: now.monotonicMs };
     for (const parent of header.parents) this.#included.set(parent.author, parent.round);
     this.#assertInvariants();
     return { kind: "block", block: block as VerifiedBlock, submissions };
   }
 
   /**
-   * Whether the order may date a block back to before a pause: the time of a leader is that of its parents. Whatever waits
-   * for a time limit would then expire as soon as the order's clock is right again.
+   * Whether the order may backdate a block to before a pause: the time of a leader is that of its parents. Anything
+   * with a deadline would then expire as soon as order time is correct again.
    */
-  #isDatedBack(round: number, paceMs: number): boolean {
-    const { clock, pacing } = this.#parts;
-    const sinceMs = paceMs - (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY);
+  #mayBeBackdated(round: number, monotonicMs: number): boolean {
+    const { clock, pacing } = this.#deps;
+    const sinceMs = monotonicMs - (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY);
     if (sinceMs > pauseMs + 2 * pacing.minRoundMs) this.#resumedIn = clock.round;
     // Some may have made their blocks of this round before the pause.
     return round <= this.#resumedIn + 1;
@@ -356,7 +359,7 @@ export class Proposer {
 
   /** The newest own block, then in author order the newest block of every other author that none references yet. */
   #parents(round: number): Ref[] {
-    const { config, signer } = this.#parts;
+    const { config, signer } = this.#deps;
     const own = this.#lastOwn?.ref ?? genesisRef(config, signer.author);
     const candidates: Ref[] = [];
     for (let i = 0; i < config.rule.n; i++) {
@@ -364,7 +367,7 @@ export class Proposer {
       if (parent !== undefined) candidates.push(parent);
     }
     const isDirect = (ref: Ref): boolean => ref.round === round - 1;
-    const honest = candidates.filter((ref) => !this.#corrupt.has(ref.author));
+    const honest = candidates.filter((ref) => !this.#convicted.has(ref.author));
     const needed = config.rule.parentQuorum - Number(isDirect(own));
     const chosen = honest.filter(isDirect).length >= needed ? honest : candidates;
     assert(chosen.filter(isDirect).length >= needed, "a block names a quorum of parents");
@@ -377,7 +380,7 @@ export class Proposer {
   }
 
   #parentOf(author: Author, round: number): Ref | undefined {
-    const { config, graph } = this.#parts;
+    const { config, graph } = this.#deps;
     if (round === 1) return genesisRef(config, author);
     const newest = graph.newestOf(author, round)?.ref;
     if (newest === undefined || newest.round <= (this.#included.get(author) ?? 0)) return undefined;
@@ -387,8 +390,8 @@ export class Proposer {
   #assertInvariants(): void {
     const ownRound = this.#lastOwn?.ref.round ?? 0;
     assert(ownRound <= this.#signedRound, "the newest own block counts as signed");
-    assert(this.#waitedIn <= this.#parts.clock.round, "a block waits only in a round that began");
-    assert(this.#included.size <= this.#parts.config.rule.n, "only writers are referenced");
+    assert(this.#waitedIn <= this.#deps.clock.round, "a block waits only in a round that began");
+    assert(this.#included.size <= this.#deps.config.rule.n, "only writers are referenced");
     for (const round of this.#included.values())
       assert(round < ownRound, "own blocks reference earlier rounds");
   }

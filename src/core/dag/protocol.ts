@@ -59,16 +59,16 @@ class DagProtocol implements Protocol<CommitRange, DagMisbehaviour> {
     this.genesisDigest = genesisCommitDigest(config.group, config.epoch);
   }
 
-  participant(parts: ParticipantParts): Consensus {
-    return new DagParticipant(this.config, parts);
+  participant(deps: ParticipantParts): Consensus {
+    return new DagParticipant(this.config, deps);
   }
 
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord> {
     return readDagRecord(type, bytes);
   }
 
-  batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch {
-    return loggedBatch(record, parts);
+  batchOf(record: LogRecord, deps: readonly LogRecord[]): AcceptedBatch {
+    return loggedBatch(record, deps);
   }
 
   /**
@@ -81,11 +81,13 @@ class DagProtocol implements Protocol<CommitRange, DagMisbehaviour> {
   ): boolean {
     const commits = records.flatMap((record) => commitOf(record) ?? []);
     const horizon = (commits.at(-1)?.leader.round ?? 0) - this.config.gcRounds;
-    const own = records.flatMap((record) => {
+    const ownRounds = records.flatMap((record) => {
       const ref = blockOf(record)?.ref;
       return ref?.author === self ? [ref.round] : [];
     });
-    return guard <= own.reduce((most, round) => Math.max(most, round), Math.max(0, horizon));
+    return (
+      guard <= ownRounds.reduce((highest, round) => Math.max(highest, round), Math.max(0, horizon))
+    );
   }
 
   rangeOf(
@@ -93,10 +95,10 @@ class DagProtocol implements Protocol<CommitRange, DagMisbehaviour> {
     certificate: Uint8Array | undefined,
   ): Result<CommitRange> {
     const commits: RangeCommit[] = [];
-    for (const { record, parts } of batches) {
+    for (const { record, parts: deps } of batches) {
       const commit = read(record, commitShape, "commit");
       if (!commit.ok) return commit;
-      commits.push({ commit: commit.value, blocks: parts });
+      commits.push({ commit: commit.value, blocks: deps });
     }
     if (certificate === undefined) return ok({ commits, voters: [] });
     const endorsed = readCertificate(certificate);
@@ -133,7 +135,7 @@ class DagProtocol implements Protocol<CommitRange, DagMisbehaviour> {
     if (!verified.ok) return verified;
     const { certificate } = verified.value;
     return ok({
-      batches: verified.value.commits.map(certifiedBatch),
+      batches: verified.value.commits.map(toCertifiedBatch),
       // The votes for a commit that is known to be certified were not verified.
       certificate: certificate.index === until?.index ? undefined : new DagCertificate(certificate),
     });
@@ -152,7 +154,7 @@ class DagProtocol implements Protocol<CommitRange, DagMisbehaviour> {
   }
 }
 
-function certifiedBatch({ commit, bytes, digest, blocks }: CertifiedCommit): CertifiedBatch {
+function toCertifiedBatch({ commit, bytes, digest, blocks }: CertifiedCommit): CertifiedBatch {
   assert(blocks.length === commit.blocks.length, "a certified commit has all its blocks");
   return {
     batch: batchOf({ commit, digest }, blocks),

@@ -4,7 +4,7 @@ import type { AcceptedBatch, LogRecord, RecordName } from "../consensus/index.ts
 import { blockFromWire, type Ref, type VerifiedBlock } from "./block.ts";
 import { type Commit, commitDigest, commitShape } from "./commit.ts";
 
-/** Record types in the log. A number never changes its meaning. */
+/** Record types in the write-ahead log. A number never changes its meaning. */
 const types = { block: 1, commit: 2 } as const;
 
 export interface BlockRecord extends LogRecord {
@@ -42,20 +42,20 @@ export function readDagRecord(type: number, bytes: Uint8Array): Result<DagRecord
   return commit.ok ? ok(commitRecord(commit.value, bytes)) : commit;
 }
 
-/** Narrows the type: callers have every record from {@link readDagRecord} or from the machine. */
+/** Narrows the type: callers get every record from {@link readDagRecord} or from the state machine. */
 function dagRecord(record: LogRecord): DagRecord {
   return record as DagRecord;
 }
 
 /** Returns the block of a record; `undefined` for a commit. */
 export function blockOf(record: LogRecord): VerifiedBlock | undefined {
-  const one = dagRecord(record);
-  return "block" in one ? one.block : undefined;
+  const narrowed = dagRecord(record);
+  return "block" in narrowed ? narrowed.block : undefined;
 }
 
 export function commitOf(record: LogRecord): Commit | undefined {
-  const one = dagRecord(record);
-  return "commit" in one ? one.commit : undefined;
+  const narrowed = dagRecord(record);
+  return "commit" in narrowed ? narrowed.commit : undefined;
 }
 
 /** Returns the batch of a logged commit; `parts` are its blocks in their order. */

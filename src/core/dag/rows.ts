@@ -1,12 +1,12 @@
 import { assert, fail, limits, ok, type Result } from "../base/index.ts";
 import { type FaultBudget, faultsTolerated } from "../consensus/index.ts";
 
-/** Which row of the commit rule a committee uses. */
+/** Which variant of the commit rule a committee uses. */
 export type RuleName = "three" | "two" | "dual";
 
 /**
- * One row of the commit rule (`dag.md` §1). Every quorum counts distinct authors; one that the row does not use is
- * `undefined`. Sources: Mysticeti-C (THREE), Odontoceti (TWO), Hydrangea on a DAG (DUAL).
+ * One variant of the commit rule: a row of the table in `dag.md` §1. Every quorum counts distinct authors; one that the
+ * variant does not use is `undefined`. Sources: Mysticeti-C (THREE), Odontoceti (TWO), Hydrangea on a DAG (DUAL).
  */
 export interface CommitRule extends FaultBudget {
   readonly name: RuleName;
@@ -20,15 +20,15 @@ export interface CommitRule extends FaultBudget {
   readonly fastQuorum: number | undefined;
   /** Non-votes at r+1 for the direct skip. */
   readonly skipQuorum: number;
-  /** Votes linked from the anchor for the second indirect rung. */
+  /** Votes in the anchor's history for an indirect commit without a certificate. */
   readonly weakQuorum: number | undefined;
   /** Smallest distance between a slot and its anchor, in rounds. */
   readonly depth: number;
 }
 
-type Build = (budget: FaultBudget) => CommitRule;
+type RuleBuilder = (budget: FaultBudget) => CommitRule;
 
-const rows: Readonly<Record<RuleName, Build>> = {
+const variants: Readonly<Record<RuleName, RuleBuilder>> = {
   three: (budget) => {
     const quorum = budget.n - budget.f - budget.c;
     return {
@@ -79,20 +79,21 @@ const fewestWriters: Readonly<Record<RuleName, (b: FaultBudget) => number>> = {
   dual: ({ f, c, k }) => 3 * f + 2 * c + k + 1,
 };
 
-/** Returns the row for a budget. Faults: RULE_BUDGET. */
+/** Returns the commit rule for a fault budget. Faults: RULE_BUDGET. */
 export function commitRule(name: RuleName, budget: FaultBudget): Result<CommitRule> {
   const fault = isCrashOnly(name, budget)
     ? undefined
     : (sizeFault(budget) ?? slackFault(name, budget));
   if (fault !== undefined) return fail("RULE_BUDGET", fault);
-  const rule = checkRule(rows[name](budget));
-  assert(rule.ok, "every row is sound for enough writers");
+  const rule = checkRule(variants[name](budget));
+  assert(rule.ok, "every variant is sound for enough writers");
   return rule;
 }
 
 /**
- * Three writers are too few for a liar, but one of them may crash: quorums of two are majorities. DUAL could not skip the
- * slots of the crashed one: with three writers, the first slot of each possible anchor round would be its own, too.
+ * Three writers are too few to tolerate a Byzantine one, but one of them may crash: quorums of two are majorities. DUAL
+ * could not skip the slots of the crashed one: with three writers, the first slot of each possible anchor round would
+ * be its own, too.
  */
 function isCrashOnly(name: RuleName, { n, f, c, k }: FaultBudget): boolean {
   return name === "three" && n === 3 && f === 0 && c === 1 && k === 0;
@@ -103,7 +104,7 @@ function sizeFault({ n, f, c, k }: FaultBudget): string | undefined {
   if (![n, f, c, k].every(isNatural)) return "n, f, c and k are natural numbers";
   if (n < 1 || n > limits.committeeWritersMax) return "a committee has 1…64 writers";
   return n > 1 && f < 1
-    ? "a committee of several writers tolerates at least one liar; only three may have f=0 c=1, with the rule three"
+    ? "a committee of several writers must tolerate at least one Byzantine writer; only three may have f=0 c=1, with the rule three"
     : undefined;
 }
 
@@ -119,7 +120,7 @@ function slackFault(name: RuleName, budget: FaultBudget): string | undefined {
 }
 
 /**
- * Checks those of the inequalities A1–A8 (`dag.md` §1) that the row's quorums use. Faults: RULE_A1 to RULE_A8, for the
+ * Checks those of the inequalities A1–A8 (`dag.md` §1) that the rule's quorums use. Faults: RULE_A1 to RULE_A8, for the
  * first one that is broken, and RULE_DEPTH.
  */
 // biome-ignore lint/complexity/noExcessiveCognitiveComplexity: one line per inequality, as in the paper
@@ -134,7 +135,7 @@ export function checkRule(rule: CommitRule): Result<CommitRule> {
   } = rule;
   const bound = n + f;
   const survivors = Math.min(weak ?? Infinity, cert ?? Infinity);
-  const lines: readonly (readonly [name: string, holds: boolean, why: string])[] = [
+  const inequalities: readonly (readonly [name: string, holds: boolean, why: string])[] = [
     ["A1", cert === undefined || 2 * cert > bound, "a slot has one certificate"],
     [
       "A2",
@@ -164,25 +165,28 @@ export function checkRule(rule: CommitRule): Result<CommitRule> {
     ],
     ["A8", rule.parentQuorum >= f + 1, "parents include a correct writer"],
   ];
-  const broken = lines.find(([, holds]) => !holds);
+  const broken = inequalities.find(([, holds]) => !holds);
   if (broken !== undefined)
-    return fail(`RULE_${broken[0]}`, `the row ${rule.name} breaks ${broken[0]}: ${broken[2]}`);
+    return fail(
+      `RULE_${broken[0]}`,
+      `the commit rule ${rule.name} breaks ${broken[0]}: ${broken[2]}`,
+    );
   if (rule.depth < (cert === undefined ? 2 : 3))
     return fail("RULE_DEPTH", "an anchor is above the votes that it counts");
   return ok(rule);
 }
 
 /**
- * Whether f+c writers that are down can stop the order for ever. DUAL then decides their slots by anchors, whose rounds are
- * three apart. If 3 divides n, the same third of the writers leads all of these rounds first.
+ * Whether f+c writers that are down can stop the order forever. DUAL then decides their slots by anchors, whose rounds
+ * are three apart. If 3 divides n, the same third of the writers leads all of these rounds first.
  */
 export function mayStall({ name, n, f, c, skipQuorum }: CommitRule): boolean {
   return name === "dual" && n % 3 === 0 && f + c >= n / 3 && skipQuorum > n - f - c;
 }
 
 /**
- * Returns the default row, THREE: it tolerates the most Byzantine writers, f of 3f+1, for every n. Of three writers, none
- * may lie, and one may crash.
+ * Returns the default rule, THREE: it tolerates the most Byzantine writers, f of 3f+1, for every n. Of three writers,
+ * none may be Byzantine, and one may crash.
  */
 export function defaultRule(n: number): { readonly name: RuleName; readonly budget: FaultBudget } {
   if (n === 3) return { name: "three", budget: { n, f: 0, c: 1, k: 0 } };
@@ -190,16 +194,16 @@ export function defaultRule(n: number): { readonly name: RuleName; readonly budg
 }
 
 /**
- * Returns the row of a group that split off. Unlike {@link commitRule}, it allows two or three writers, which tolerate
- * no fault: they stop when one fails, and stay safe while none cheats.
+ * Returns the rule of a group that split off. Unlike {@link commitRule}, it allows two or three writers, which tolerate
+ * no fault: they stop when one fails, and stay safe while all are honest.
  */
 export function fractionRule(n: number): Result<CommitRule> {
-  const rule = checkRule(rows.three({ n, f: faultsTolerated(n), c: 0, k: 0 }));
+  const rule = checkRule(variants.three({ n, f: faultsTolerated(n), c: 0, k: 0 }));
   assert(rule.ok, "THREE is sound for any number of writers");
   return rule;
 }
 
-/** Returns the budget of a row for `n` writers: the same number of crash faults, and as many Byzantine ones as fit. */
+/** Returns the budget of a rule for `n` writers: the same number of crash faults, and as many Byzantine ones as fit. */
 export function budgetFor({ name, c }: Pick<CommitRule, "name" | "c">, n: number): FaultBudget {
   if (name === "three") return { n, f: faultsTolerated(n), c: 0, k: 0 };
   if (name === "two") return { n, f: Math.max(0, Math.floor((n - 1 - 3 * c) / 5)), c, k: 0 };

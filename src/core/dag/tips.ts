@@ -2,8 +2,8 @@ import { type Author, assert, limits } from "../base/index.ts";
 import { type Ref, refKey } from "./block.ts";
 
 /**
- * The newest dropped block of each author, to be fetched later. This host drops blocks while it is behind or has no
- * room for them.
+ * The newest dropped block of each author, to be fetched later. This host drops blocks while it is behind, or when the
+ * quota for suspended blocks is full.
  */
 export class Tips {
   /** Bound: one block per writer; a newer one replaces it. */

@@ -9,7 +9,7 @@ import type { DagMachine } from "./machine.ts";
 export function vitalsOf({
   n,
   dag,
-  asking,
+  asking: requests,
   crashRecovery,
   isPaused,
 }: {
@@ -19,7 +19,7 @@ export function vitalsOf({
   readonly crashRecovery: CrashRecovery;
   readonly isPaused: boolean;
 }): ConsensusVitals {
-  const { waiting, graph, pendingBytes, fullness, votes } = dag.sizes;
+  const { waiting: suspended, graph, pendingBytes, fullness, votes } = dag.sizes;
   return {
     round: dag.round,
     lastCommit: dag.lastCommit.index,
@@ -28,11 +28,11 @@ export function vitalsOf({
     isPaused,
     returning: crashRecovery.isOpen ? crashRecovery.progress : undefined,
     pendingBytes,
-    own: { waitingBlocks: waiting, graphBlocks: graph },
+    own: { waitingBlocks: suspended, graphBlocks: graph },
     bounds: {
       waitingRoom: { size: fullness, most: 1 },
       commitVotes: { size: votes, most: indexesKept },
-      namers: { size: asking.gaps.size, most: (n + 1) * 4 * limits.fetchRefsMax + n },
+      namers: { size: requests.gaps.size, most: (n + 1) * 4 * limits.fetchRefsMax + n },
     },
   };
 }

@@ -3,7 +3,7 @@ import { type Ref, refKey, type VerifiedBlock } from "./block.ts";
 import { Inventories } from "./inventories.ts";
 import { type Waiting, WaitingShares } from "./waiting-shares.ts";
 
-/** A refused block: a twin, or a descendant of a refused block by the same author (`upon`). */
+/** A refused block: a twin, or a descendant of a refused block by the same author (`refusedParent`). */
 export interface Refused {
   readonly ref: Ref;
   readonly upon: Ref | undefined;
@@ -13,61 +13,58 @@ export interface Refused {
 const missingMax = 4 * limits.fetchRefsMax;
 
 /**
- * Holds blocks whose parents are still missing (`dag.md` §5). Every block is charged to the peers that caused it
- * (pitfalls 1, 4, 29, 37c). An unsolicited block is charged to its sender, together with everything fetched to complete
- * it. A block that an honest writer needs is charged to that writer, whoever authored it, so junk from its author cannot
- * push it out. A full share evicts its highest rounds first: the lower ones are what they depend on, so the history of an
- * honest writer always makes progress from below.
+ * Holds suspended blocks: those whose parents are still missing (`dag.md` §5). Every block is charged to the peers that
+ * caused it (pitfalls 1, 4, 29, 37c). An unsolicited block is charged to its sender, together with everything fetched
+ * to complete it. A block that an honest writer needs is charged to that writer, regardless of its author, so junk from
+ * its author cannot push it out. A full quota evicts its highest rounds first: they depend on the lower ones, so the
+ * history of an honest writer always makes progress from below.
  */
 export class WaitingRoom {
   /**
    * Bound: `suspendedBlocksMax` + 8*n* blocks, and `suspendedBytesMax` + *n* full payloads, per charged writer; the
    * highest rounds are evicted.
    */
-  readonly #waiting = new Map<string, Waiting>();
-  /**
-   * Missing parent → blocks that reference it. Bound: one per missing parent of the blocks of `#waiting`, at most *n*
-   * per block.
-   */
-  readonly #waiters = new Map<string, { readonly ref: Ref; readonly keys: Set<string> }>();
+  readonly #blocks = new Map<string, Waiting>();
+  /** Missing parent → blocks that reference it. Bound: at most *n* missing parents per suspended block. */
+  readonly #dependants = new Map<string, { readonly ref: Ref; readonly keys: Set<string> }>();
   readonly #inventories = new Inventories();
-  readonly #shares: WaitingShares;
-  /** Bound: the blocks of `#waiting`, by round and author. */
+  readonly #quotas: WaitingShares;
+  /** The suspended blocks by round and author. Bound: as `#blocks`. */
   readonly #slots = new Map<string, Set<Waiting>>();
   /**
-   * Author → its refused blocks and their descendants, oldest first; the oldest make room. Bound: `suspendedBlocksMax`
-   * per author; the oldest is dropped, and the horizon removes them.
+   * Author → its refused blocks and their descendants, oldest first. Bound: `suspendedBlocksMax` per author; the oldest
+   * is evicted, and the horizon removes them.
    */
   readonly #refused = new Map<Author, Map<string, Refused>>();
-  readonly #noRoomFor: (ref: Ref) => void;
+  readonly #onEvicted: (ref: Ref) => void;
 
   /**
-   * Each of the `n` writers gets a share that holds eight rounds of the whole committee. `noRoomFor` is called for every
-   * evicted block, because its sender does not push it again.
+   * Each of the `n` writers gets a quota that holds eight rounds of the whole committee. `onEvicted` is called for
+   * every evicted block, because its sender does not push it again.
    */
-  constructor(n: number, noRoomFor: (ref: Ref) => void) {
+  constructor(n: number, onEvicted: (ref: Ref) => void) {
     assert(n > 0, "a committee has writers");
-    this.#noRoomFor = noRoomFor;
-    this.#shares = new WaitingShares({
+    this.#onEvicted = onEvicted;
+    this.#quotas = new WaitingShares({
       blocks: limits.suspendedBlocksMax + 8 * n,
       bytes: limits.suspendedBytesMax + n * limits.payloadBytesMax,
     });
   }
 
   #assertInvariants(): void {
-    const isEmpty = this.#waiting.size === 0;
-    assert(isEmpty === (this.#waiters.size === 0), "every waiting block lacks a parent");
-    assert(isEmpty === this.#shares.isEmpty, "every waiting block is charged to a writer");
-    assert(isEmpty === (this.#slots.size === 0), "every waiting block is in its slot");
-    assert(this.#slots.size <= this.#waiting.size, "every slot has a waiting block");
+    const isEmpty = this.#blocks.size === 0;
+    assert(isEmpty === (this.#dependants.size === 0), "every suspended block lacks a parent");
+    assert(isEmpty === this.#quotas.isEmpty, "every suspended block is charged to a writer");
+    assert(isEmpty === (this.#slots.size === 0), "every suspended block is in its slot");
+    assert(this.#slots.size <= this.#blocks.size, "every slot has a suspended block");
   }
 
   get size(): number {
-    return this.#waiting.size;
+    return this.#blocks.size;
   }
 
   has(key: string): boolean {
-    return this.#waiting.has(key);
+    return this.#blocks.has(key);
   }
 
   blockAtSlot(round: number, author: Author): VerifiedBlock | undefined {
@@ -75,15 +72,15 @@ export class WaitingRoom {
     return first?.block;
   }
 
-  /** Fill level of the fullest share, 0 to 1, for metrics and for tests of the bound. */
+  /** Fill level of the fullest quota, 0 to 1, for metrics and for tests of the bound. */
   get fullness(): number {
-    return this.#shares.fullness;
+    return this.#quotas.fullness;
   }
 
-  /** Whether `ref` is still missing and either a waiting block references it or a peer advertised it. */
+  /** Whether `ref` is still missing and either a suspended block references it or a peer advertised it. */
   isWanted(ref: Ref): boolean {
     const key = refKey(ref);
-    return this.#waiters.has(key) || this.#inventories.advertisers(key).length > 0;
+    return this.#dependants.has(key) || this.#inventories.advertisers(key).length > 0;
   }
 
   /**
@@ -92,38 +89,38 @@ export class WaitingRoom {
    */
   advertise(refs: readonly Ref[], peer: Author): void {
     for (const ref of this.#inventories.advertise(refs, peer)) {
-      const waiting = this.#waiting.get(refKey(ref));
-      if (waiting !== undefined) this.#charge(waiting, new Set([peer]));
+      const suspended = this.#blocks.get(refKey(ref));
+      if (suspended !== undefined) this.#charge(suspended, new Set([peer]));
     }
-    this.#enforceShare(peer);
-    assert(this.#shares.fullness <= 1, "every share is within its bound");
+    this.#enforceQuota(peer);
+    assert(this.#quotas.fullness <= 1, "every quota is within its bound");
     this.#assertInvariants();
   }
 
   /**
-   * How writers other than the author of `ref` depend on it: `block` if a waiting block of theirs descends from it, `name`
-   * if they only advertise it or a descendant. An author's own blocks cannot vouch for its twins.
+   * How writers other than the author of `ref` depend on it: `block` if a suspended block of theirs descends from it,
+   * `name` if they only advertise it or a descendant. An author's own blocks cannot vouch for its twins.
    */
   wantedByOthers(ref: Ref): "block" | "name" | undefined {
     const isOther = (author: Author | undefined): boolean => author !== ref.author;
-    const chain = this.#waitingDescendants(refKey(ref));
-    if (chain.some(({ block }) => isOther(block.ref.author))) return "block";
-    const keys = [refKey(ref), ...chain.map(({ key }) => key)];
+    const descendants = this.#suspendedDescendants(refKey(ref));
+    if (descendants.some(({ block }) => isOther(block.ref.author))) return "block";
+    const keys = [refKey(ref), ...descendants.map(({ key }) => key)];
     return keys.some((key) => this.#inventories.advertisers(key).some(isOther))
       ? "name"
       : undefined;
   }
 
-  /** All waiting descendants of a block. */
-  #waitingDescendants(first: string): Waiting[] {
+  /** All suspended descendants of a block. */
+  #suspendedDescendants(first: string): Waiting[] {
     const seen = new Map<string, Waiting>();
     const stack = [first];
     for (let key = stack.pop(); key !== undefined; key = stack.pop()) {
-      for (const waiter of this.#waiters.get(key)?.keys ?? []) {
-        const waiting = this.#waiting.get(waiter);
-        if (waiting === undefined || seen.has(waiter)) continue;
-        seen.set(waiter, waiting);
-        stack.push(waiter);
+      for (const childKey of this.#dependants.get(key)?.keys ?? []) {
+        const suspended = this.#blocks.get(childKey);
+        if (suspended === undefined || seen.has(childKey)) continue;
+        seen.set(childKey, suspended);
+        stack.push(childKey);
       }
     }
     assert(!seen.has(first), "no block descends from itself");
@@ -131,26 +128,26 @@ export class WaitingRoom {
   }
 
   /**
-   * Drops all waiting descendants of a refused block, since they can never be completed. Dropping only its children would
-   * let the grandchildren request them again, for ever.
+   * Drops all suspended descendants of a refused block, since they can never be completed. Dropping only its children
+   * would let the grandchildren request them again, forever.
    */
   refuse(block: Refused): void {
     const refused = [block];
     for (let next = refused.pop(); next !== undefined; next = refused.pop()) {
       const { ref } = next;
-      this.#noteRefused(next);
-      for (const key of [...(this.#waiters.get(refKey(ref))?.keys ?? [])]) {
-        const waiting = this.#waiting.get(key);
-        if (waiting === undefined) continue;
-        this.#evict(waiting);
-        refused.push({ ref: waiting.block.ref, upon: ref });
+      this.#recordRefused(next);
+      for (const key of [...(this.#dependants.get(refKey(ref))?.keys ?? [])]) {
+        const suspended = this.#blocks.get(key);
+        if (suspended === undefined) continue;
+        this.#evict(suspended);
+        refused.push({ ref: suspended.block.ref, upon: ref });
       }
-      assert(!this.#waiters.has(refKey(ref)), "no block waits for a refused one");
+      assert(!this.#dependants.has(refKey(ref)), "no block waits for a refused one");
     }
     this.#assertInvariants();
   }
 
-  #noteRefused(block: Refused): void {
+  #recordRefused(block: Refused): void {
     const { ref } = block;
     const refused = this.#refused.get(ref.author) ?? new Map<string, Refused>();
     this.#refused.set(ref.author, refused.set(refKey(ref), block));
@@ -166,80 +163,85 @@ export class WaitingRoom {
    * Whether the block was refused and the reason still holds. The reason lapses once the refused ancestor was accepted
    * after all because another author's block needs it.
    */
-  isRefused(ref: Ref, lacks: (ref: Ref) => boolean): boolean {
+  isRefused(ref: Ref, isMissing: (ref: Ref) => boolean): boolean {
     const refused = this.#refused.get(ref.author);
     let block = refused?.get(refKey(ref));
     if (block === undefined) return false;
     while (block?.upon !== undefined) {
-      if (!lacks(block.upon)) return false;
+      if (!isMissing(block.upon)) return false;
       block = refused?.get(refKey(block.upon));
     }
     return true;
   }
 
   /**
-   * Holds a block until its `missing` parents arrive, unless no share has room for it. Returns the parents that no block
-   * waited for so far: the caller requests them.
+   * Suspends a block until its `missing` parents arrive, unless no quota can hold it. Returns the parents that no block
+   * was waiting for yet: the caller requests them.
    */
   park(block: VerifiedBlock, missing: readonly Ref[]): Ref[] {
     const key = refKey(block.ref);
-    assert(missing.length > 0, "a block with all its parents does not wait");
-    assert(!this.#waiting.has(key), "a block waits once");
-    const waiting = { block, key, lacks: new Set(missing.map(refKey)), causes: new Set<Author>() };
-    this.#waiting.set(key, waiting);
+    assert(missing.length > 0, "a block with all its parents is not suspended");
+    assert(!this.#blocks.has(key), "a block is suspended once");
+    const suspended = {
+      block,
+      key,
+      lacks: new Set(missing.map(refKey)),
+      causes: new Set<Author>(),
+    };
+    this.#blocks.set(key, suspended);
     const slot = `${block.ref.round}:${block.ref.author}`;
-    this.#slots.set(slot, (this.#slots.get(slot) ?? new Set<Waiting>()).add(waiting));
-    const fresh: Ref[] = [];
+    this.#slots.set(slot, (this.#slots.get(slot) ?? new Set<Waiting>()).add(suspended));
+    const newlyMissing: Ref[] = [];
     for (const ref of missing) {
       const parentKey = refKey(ref);
-      const waiters = this.#waiters.get(parentKey);
-      if (waiters !== undefined) waiters.keys.add(key);
+      const dependants = this.#dependants.get(parentKey);
+      if (dependants !== undefined) dependants.keys.add(key);
       else {
-        this.#waiters.set(parentKey, { ref, keys: new Set([key]) });
-        if (!this.#waiting.has(parentKey)) fresh.push(ref);
+        this.#dependants.set(parentKey, { ref, keys: new Set([key]) });
+        if (!this.#blocks.has(parentKey)) newlyMissing.push(ref);
       }
     }
     const causes = this.#causesOf(key);
     if (causes.size === 0) causes.add(block.ref.author);
-    this.#charge(waiting, causes);
-    for (const cause of causes) this.#enforceShare(cause);
-    assert(this.#shares.fullness <= 1, "every share is within its bound");
+    this.#charge(suspended, causes);
+    for (const cause of causes) this.#enforceQuota(cause);
+    assert(this.#quotas.fullness <= 1, "every quota is within its bound");
     this.#assertInvariants();
-    return this.#waiting.has(key) ? fresh : [];
+    return this.#blocks.has(key) ? newlyMissing : [];
   }
 
-  /** Writers to charge for a block: those that advertise it, and those charged for its waiting children. */
+  /** Writers to charge for a block: those that advertise it, and those charged for its suspended children. */
   #causesOf(key: string): Set<Author> {
     const causes = new Set<Author>(this.#inventories.advertisers(key));
-    for (const waiter of this.#waiters.get(key)?.keys ?? [])
-      for (const cause of this.#waiting.get(waiter)?.causes ?? []) causes.add(cause);
+    for (const childKey of this.#dependants.get(key)?.keys ?? [])
+      for (const cause of this.#blocks.get(childKey)?.causes ?? []) causes.add(cause);
     return causes;
   }
 
-  /** Charges a block and its waiting ancestors to `causes`. */
+  /** Charges a block and its suspended ancestors to `causes`. */
   #charge(first: Waiting, causes: ReadonlySet<Author>): void {
-    assert(causes.size > 0, "somebody is charged for every waiting block");
+    assert(causes.size > 0, "some writer is charged for every suspended block");
     const stack = [first];
-    for (let waiting = stack.pop(); waiting !== undefined; waiting = stack.pop()) {
-      if (!this.#shares.charge(waiting, causes)) continue;
-      for (const parentKey of waiting.lacks) {
-        const parent = this.#waiting.get(parentKey);
+    for (let suspended = stack.pop(); suspended !== undefined; suspended = stack.pop()) {
+      if (!this.#quotas.charge(suspended, causes)) continue;
+      for (const parentKey of suspended.lacks) {
+        const parent = this.#blocks.get(parentKey);
         if (parent !== undefined) stack.push(parent);
       }
     }
   }
 
-  /** Evicts the highest rounds from a share until it is within its bound. */
-  #enforceShare(cause: Author): void {
+  /** Evicts the highest rounds from a quota until it is within its bound. */
+  #enforceQuota(cause: Author): void {
     for (
-      let leaving = this.#shares.nextToEvict(cause);
-      leaving !== undefined;
-      leaving = this.#shares.nextToEvict(cause)
+      let victim = this.#quotas.nextToEvict(cause);
+      victim !== undefined;
+      victim = this.#quotas.nextToEvict(cause)
     ) {
-      this.#shares.uncharge(leaving, cause);
-      if (leaving.causes.size > 0) continue;
-      this.#evict(leaving);
-      this.#noRoomFor(leaving.block.ref);
+      this.#quotas.uncharge(victim, cause);
+      if (victim.causes.size > 0) continue;
+      this.#evict(victim);
+      this.#onEvicted(victim.block.ref);
     }
   }
 
@@ -247,17 +249,17 @@ export class WaitingRoom {
   arrived(key: string): VerifiedBlock[] {
     const ready: VerifiedBlock[] = [];
     this.#inventories.arrived(key);
-    for (const waiterKey of this.#waiters.get(key)?.keys ?? []) {
-      const waiting = this.#waiting.get(waiterKey);
-      waiting?.lacks.delete(key);
-      if (waiting === undefined || waiting.lacks.size > 0) continue;
-      this.#forget(waiting);
-      ready.push(waiting.block);
+    for (const childKey of this.#dependants.get(key)?.keys ?? []) {
+      const suspended = this.#blocks.get(childKey);
+      suspended?.lacks.delete(key);
+      if (suspended === undefined || suspended.lacks.size > 0) continue;
+      this.#forget(suspended);
+      ready.push(suspended.block);
     }
-    this.#waiters.delete(key);
+    this.#dependants.delete(key);
     assert(
       ready.every((block) => !this.has(refKey(block.ref))),
-      "a complete block waits no longer",
+      "a complete block is no longer suspended",
     );
     this.#assertInvariants();
     return ready;
@@ -268,11 +270,11 @@ export class WaitingRoom {
     this.#inventories.onHorizon(horizon);
     for (const refused of this.#refused.values())
       for (const [key, { ref }] of refused) if (ref.round <= horizon) refused.delete(key);
-    for (const waiting of [...this.#waiting.values()]) {
-      if (waiting.block.ref.round <= horizon) this.#evict(waiting);
+    for (const suspended of [...this.#blocks.values()]) {
+      if (suspended.block.ref.round <= horizon) this.#evict(suspended);
     }
     const released: VerifiedBlock[] = [];
-    for (const [key, { ref }] of [...this.#waiters]) {
+    for (const [key, { ref }] of [...this.#dependants]) {
       if (ref.round <= horizon) released.push(...this.arrived(key));
     }
     assert(
@@ -283,8 +285,8 @@ export class WaitingRoom {
   }
 
   /**
-   * Parents to fetch: those neither stored nor waiting. Causes take turns, each with its lowest rounds first and at most
-   * {@link missingMax} blocks.
+   * Parents to fetch: those neither stored nor suspended. The charged writers are served round-robin, each with its
+   * lowest rounds first and at most {@link missingMax} blocks.
    */
   missing(): Ref[] {
     const lists = this.#missingByCause();
@@ -300,41 +302,41 @@ export class WaitingRoom {
 
   #missingByCause(): Ref[][] {
     const lists = new Map<Author, Ref[]>();
-    const miss = (cause: Author, ref: Ref): void => {
+    const addMissing = (cause: Author, ref: Ref): void => {
       const list = lists.get(cause);
       if (list === undefined) lists.set(cause, [ref]);
       else list.push(ref);
     };
-    for (const [key, { ref }] of this.#waiters)
-      if (!this.#waiting.has(key)) for (const cause of this.#causesOf(key)) miss(cause, ref);
+    for (const [key, { ref }] of this.#dependants)
+      if (!this.#blocks.has(key)) for (const cause of this.#causesOf(key)) addMissing(cause, ref);
     for (const { peer, key, ref } of this.#inventories.entries())
-      if (!this.#waiting.has(key) && !this.#waiters.has(key)) miss(peer, ref);
+      if (!this.#blocks.has(key) && !this.#dependants.has(key)) addMissing(peer, ref);
     return [...lists.values()];
   }
 
   remove(key: string): void {
-    const waiting = this.#waiting.get(key);
-    if (waiting !== undefined) this.#evict(waiting);
+    const suspended = this.#blocks.get(key);
+    if (suspended !== undefined) this.#evict(suspended);
     this.#assertInvariants();
   }
 
-  #evict(waiting: Waiting): void {
-    this.#forget(waiting);
-    for (const parentKey of waiting.lacks) {
-      const waiters = this.#waiters.get(parentKey);
-      waiters?.keys.delete(waiting.key);
-      if (waiters?.keys.size === 0) this.#waiters.delete(parentKey);
+  #evict(suspended: Waiting): void {
+    this.#forget(suspended);
+    for (const parentKey of suspended.lacks) {
+      const dependants = this.#dependants.get(parentKey);
+      dependants?.keys.delete(suspended.key);
+      if (dependants?.keys.size === 0) this.#dependants.delete(parentKey);
     }
   }
 
-  #forget(waiting: Waiting): void {
-    const wasWaiting = this.#waiting.delete(waiting.key);
-    assert(wasWaiting, "only a waiting block is forgotten");
-    const { round, author } = waiting.block.ref;
+  #forget(suspended: Waiting): void {
+    const wasWaiting = this.#blocks.delete(suspended.key);
+    assert(wasWaiting, "only a suspended block is forgotten");
+    const { round, author } = suspended.block.ref;
     const slot = this.#slots.get(`${round}:${author}`);
-    slot?.delete(waiting);
+    slot?.delete(suspended);
     if (slot?.size === 0) this.#slots.delete(`${round}:${author}`);
-    for (const cause of [...waiting.causes]) this.#shares.uncharge(waiting, cause);
-    assert(waiting.causes.size === 0, "nobody is charged for a block that left");
+    for (const cause of [...suspended.causes]) this.#quotas.uncharge(suspended, cause);
+    assert(suspended.causes.size === 0, "no writer is charged for a removed block");
   }
 }

@@ -32,8 +32,8 @@ import {
 import { VoteLog } from "./vote-log.ts";
 import { isNear, type VoteContext, VotesHeard } from "./votes-heard.ts";
 
-/** What the agreement starts with. */
-interface AgreementParts {
+/** The dependencies and recovered state with which the agreement starts. */
+interface AgreementDeps {
   readonly config: PbftConfig;
   readonly self: Author;
   readonly sign: (message: Uint8Array) => Uint8Array;
@@ -44,14 +44,14 @@ interface AgreementParts {
 }
 
 /**
- * How writers agree on one order (PBFT, OSDI '99, §4). The primary of a view proposes batches, each of which names its
- * predecessor. Every writer votes that the primary proposed a batch (*prepare*) and, after n−f such votes, that it is
- * prepared (*commit*). n−f commit votes accept the batch and all before it. Since batches are chained, a view change
- * needs only the highest prepared batch, and no null requests.
+ * How writers agree on one order (PBFT, OSDI '99, §4). The primary of a view proposes batches (*pre-prepare*), each of
+ * which names its predecessor. Every writer votes that the primary proposed a batch (*prepare*) and, after n−f such
+ * votes, that it is prepared (*commit*). n−f commit votes accept the batch and all before it. Since batches are
+ * chained, a view change needs only the highest prepared batch, and no null requests.
  */
 export class Agreement {
-  readonly #parts: AgreementParts;
-  readonly #say: AgreementOutput;
+  readonly #deps: AgreementDeps;
+  readonly #output: AgreementOutput;
   readonly chain: Chain;
   readonly votes: VotesHeard;
   readonly requests: Requests;
@@ -69,21 +69,25 @@ export class Agreement {
   /** Batches up to this index are proposed even without payload. */
   wantedUntil = 0;
 
-  constructor(parts: AgreementParts, say: AgreementOutput) {
-    const { config, self, records } = parts;
-    this.#parts = parts;
-    this.#say = say;
-    this.mayVote = parts.mayVote;
-    const found = restoredFrom(records, config);
-    this.#log = new VoteLog(say, { guard: parts.guard, names: found.names });
-    this.departures = new Departures(config, parts.verifier);
-    this.chain = found.chain;
-    this.votes = new VotesHeard(parts, say);
-    const make = requestMaker(config, self, parts.sign);
-    this.requests = new Requests({ self, ordered: found.chain.accepted.ordered, make });
-    this.#tip = found.standing.tip;
-    this.#view = View.restored(found);
-    for (const vote of found.standing.votes) this.votes.ballots.add(vote);
+  constructor(deps: AgreementDeps, output: AgreementOutput) {
+    const { config, self, records } = deps;
+    this.#deps = deps;
+    this.#output = output;
+    this.mayVote = deps.mayVote;
+    const restored = restoredFrom(records, config);
+    this.#log = new VoteLog(output, { guard: deps.guard, names: restored.names });
+    this.departures = new Departures(config, deps.verifier);
+    this.chain = restored.chain;
+    this.votes = new VotesHeard(deps, output);
+    const createRequest = requestMaker(config, self, deps.sign);
+    this.requests = new Requests({
+      self,
+      ordered: restored.chain.accepted.ordered,
+      make: createRequest,
+    });
+    this.#tip = restored.standing.tip;
+    this.#view = View.restored(restored);
+    for (const vote of restored.standing.votes) this.votes.ballots.add(vote);
   }
 
   get view(): number {
@@ -99,18 +103,20 @@ export class Agreement {
     return this.#tip;
   }
   get primary(): Author {
-    return primaryOf(this.#view.number, this.#parts.config.keys.length);
+    return primaryOf(this.#view.number, this.#deps.config.keys.length);
   }
   get #isPrimary(): boolean {
-    return this.primary === this.#parts.self;
+    return this.primary === this.#deps.self;
   }
 
-  /** This host's view change, until a new view opens. */
+  /** This host's view-change message, until the new view starts. */
   get leaving(): ProvenChange | undefined {
-    return this.#view.isActive ? undefined : this.departures.of(this.#parts.self);
+    return this.#view.isActive ? undefined : this.departures.of(this.#deps.self);
   }
 
-  /** Whether this host remembers a vote of its own, or need not: its log says that it has left that view since. */
+  /**
+   * Whether this host remembers a vote of its own, or need not, because its log shows that it has left that view since.
+   */
   knows(vote: Vote): boolean {
     if (vote.view !== this.view) return vote.view < this.view;
     return this.votes.knows(vote, this.chain.accepted.index);
@@ -119,157 +125,161 @@ export class Agreement {
   /** This host's votes in the current view for batches in flight. */
   get ownVotes(): readonly Vote[] {
     const { accepted } = this.chain;
-    return [...this.votes.ballots.by(this.#parts.self)].filter(
+    return [...this.votes.ballots.by(this.#deps.self)].filter(
       ({ index, view }) => index > accepted.index && view === this.#view.number,
     );
   }
 
   /** The primary's proposals in flight, each with its vote. */
   get proposals(): readonly { readonly batch: Batch; readonly vote: Vote }[] {
-    return this.#view.proposals(this.votes.ballots, this.#parts.config.keys.length);
+    return this.#view.proposals(this.votes.ballots, this.#deps.config.keys.length);
   }
 
   readonly #find = (name: RequestName): Request | undefined => this.requests.find(name);
 
-  /** Takes a proposal. Faults: BAD_SIGNATURE, NOT_PRIMARY. */
+  /** Processes a proposal (pre-prepare). Faults: BAD_SIGNATURE, NOT_PRIMARY. */
   onProposal(batch: Batch, vote: Vote): Result<undefined> {
-    const heard = this.votes.hearProposal(batch, vote, this.#heard);
+    const result = this.votes.hearProposal(batch, vote, this.#voteContext);
     // Votes that are ignored are not verified either.
     const isSigned = this.votes.ballots.of(vote.author, vote)?.digest === batch.digest;
-    if (!heard.ok || !isSigned || !isNear(batch.index, this.chain.accepted.index)) return heard;
+    if (!result.ok || !isSigned || !isNear(batch.index, this.chain.accepted.index)) return result;
     if (vote.view === this.#view.number && this.#view.isActive)
       this.#view.keepProposal(batch, this.chain);
-    return heard;
+    return result;
   }
 
-  /** Takes a vote. Faults: BAD_SIGNATURE. */
+  /** Processes a vote. Faults: BAD_SIGNATURE. */
   onVote(vote: Vote): Result<undefined> {
-    return this.votes.hear(vote, this.#heard);
+    return this.votes.hear(vote, this.#voteContext);
   }
 
-  /** Takes a certificate. Faults: NO_QUORUM. */
+  /** Processes a certificate. Faults: NO_QUORUM. */
   onCertificate(certificate: VoteCertificate): Result<undefined> {
-    return this.votes.hearAll(certificate, this.#heard);
+    return this.votes.hearAll(certificate, this.#voteContext);
   }
 
-  get #heard(): VoteContext {
+  get #voteContext(): VoteContext {
     return { view: this.#view, accepted: this.chain.accepted.index, least: this.#tip.view };
   }
-  /** Takes a view change. Faults: those of {@link Departures.add}. */
+  /** Processes a view-change message. Faults: those of {@link ViewChanges.add}. */
   onLeaving(change: ProvenChange): Result<unknown> {
     if (change.view < this.#view.number) return ok(undefined);
-    const isNews = this.departures.add(change);
-    if (isNews.ok && isNews.value && !change.isReturning) this.votes.compareChange(change);
-    return isNews;
+    const isNew = this.departures.add(change);
+    if (isNew.ok && isNew.value && !change.isReturning) this.votes.compareChange(change);
+    return isNew;
   }
 
-  /** Enters a view with an opening that a peer sent, if it is news. Faults: NOT_JUSTIFIED, NO_QUORUM. */
-  onOpening(opening: Opening, from: Author): Result<undefined> {
-    const { config, verifier, self } = this.#parts;
-    const primary = primaryOf(opening.view, config.keys.length);
-    // A primary opens its own view.
+  /** Enters a view with a peer's new-view message, unless that is outdated. Faults: NOT_JUSTIFIED, NO_QUORUM. */
+  onOpening(newView: Opening, from: Author): Result<undefined> {
+    const { config, verifier, self } = this.#deps;
+    const primary = primaryOf(newView.view, config.keys.length);
+    // A primary starts its own view.
     if (primary === self && this.mayVote) return ok(undefined);
-    if (!this.#view.isOpenedBy(opening, from === primary)) return ok(undefined);
-    const base = baseOf(opening, config, verifier);
+    if (!this.#view.isOpenedBy(newView, from === primary)) return ok(undefined);
+    const base = baseOf(newView, config, verifier);
     if (!base.ok) return base;
-    this.#enter(opening, base.value);
+    this.#enter(newView, base.value);
     return ok(undefined);
   }
 
   /** Accepts verified batches that a peer sent. */
   onChain({ batches, certificate }: VerifiedChain, nowMs: number): void {
-    assert(batches.length > 0, "an answer without batches is ignored");
+    assert(batches.length > 0, "a response without batches is ignored");
     for (const { proposal, requests } of batches) {
       for (const request of requests) this.chain.keep(request);
       this.#acceptOne(proposal, nowMs);
     }
     if (certificate === undefined) return;
     assert(certificate.index >= this.chain.accepted.index, "a certificate covers its batches");
-    this.#raise(tipOf(certificate));
-    this.#logStanding();
-    if (certificate.index === this.chain.accepted.index) this.#say.certified(certificate);
+    this.#raiseTip(tipOf(certificate));
+    this.#logState();
+    if (certificate.index === this.chain.accepted.index) this.#output.certified(certificate);
   }
 
   /** Does everything that is possible now. The time of a proposal may lie outside `time` by `slackMs`. */
-  advance(at: {
+  advance(clock: {
     readonly nowMs: number;
     readonly time: TimeRange;
     readonly slackMs: number;
   }): void {
     const steps = [
-      () => this.#request(at.nowMs),
-      () => this.#open(),
-      () => this.#propose(at),
-      () => this.#prepare(at),
+      () => this.#sendRequest(clock.nowMs),
+      () => this.#startView(),
+      () => this.#propose(clock),
+      () => this.#prepare(clock),
       () => this.#commit(),
-      () => this.#accept(at.nowMs),
+      () => this.#accept(clock.nowMs),
     ];
     while (steps.some((step) => step()));
     this.#assertInvariants();
   }
 
   #assertInvariants(): void {
-    const { leaving, forgotten } = this;
+    const { leaving: viewChange, forgotten } = this;
     assert(!isHigher(this.#view.base, this.#tip), "a view builds on no higher batch than the tip");
-    assert(leaving === undefined || leaving.view >= this.view, "a host leaves for its own view");
+    assert(
+      viewChange === undefined || viewChange.view >= this.view,
+      "a host leaves for its own view",
+    );
     assert(forgotten === undefined || !this.mayVote, "a host that forgot its votes casts none");
   }
 
-  #request(nowMs: number): boolean {
+  #sendRequest(nowMs: number): boolean {
     const request = this.requests.next(nowMs);
-    if (request !== undefined) this.#say.request(request);
+    if (request !== undefined) this.#output.request(request);
     return request !== undefined;
   }
 
-  #last(): Batch | undefined {
+  #lastBatch(): Batch | undefined {
     return this.#view.last(
       this.chain,
-      (slot) => this.votes.ballots.of(this.#parts.self, slot) !== undefined,
+      (slot) => this.votes.ballots.of(this.#deps.self, slot) !== undefined,
     );
   }
 
-  #propose(at: Parameters<Agreement["advance"]>[0]): boolean {
+  #propose(clock: Parameters<Agreement["advance"]>[0]): boolean {
     if (!this.#isPrimary || !this.#view.isActive || !this.mayVote) return false;
-    const last = this.#last();
+    const last = this.#lastBatch();
     if (last === undefined || !this.#view.isInWindow(last.index + 1, this.chain.accepted.index))
       return false;
     // A peer may show a vote that this host lost with the end of its log.
     const slot = { phase: "prepare", view: this.view, index: last.index + 1 } as const;
-    if (this.votes.ballots.of(this.#parts.self, slot) !== undefined) return false;
-    const open = last.index - this.chain.accepted.index;
+    if (this.votes.ballots.of(this.#deps.self, slot) !== undefined) return false;
+    const inFlight = last.index - this.chain.accepted.index;
     const requests = this.requests.following(last);
     const isWanted = last.index < Math.max(this.wantedUntil, this.#view.base.index);
-    // Up to two batches are in flight, and more only for much payload.
-    const isEnough = open < 2 || requests.reduce((sum, { wire }) => sum + wire.length, 0) > 65_536;
-    if (!isWanted && (requests.length === 0 || !isEnough)) return false;
-    const sinceMs = at.nowMs - this.#acceptedMs;
-    const tsMs = timeAfter(last, this.chain.accepted, { ...at, sinceMs });
+    // Up to two batches are in flight, and more only if there is a lot of payload.
+    const isWorthBatch =
+      inFlight < 2 || requests.reduce((sum, { wire }) => sum + wire.length, 0) > 65_536;
+    if (!isWanted && (requests.length === 0 || !isWorthBatch)) return false;
+    const sinceMs = clock.nowMs - this.#acceptedMs;
+    const tsMs = timeAfter(last, this.chain.accepted, { ...clock, sinceMs });
     const batch = nextBatch(last, requests, tsMs);
     for (const request of requests) this.chain.keep(request);
     this.#view.keepProposal(batch, this.chain);
     this.#logBatch(batch);
-    this.#say.propose(batch, this.#cast("prepare", batch));
+    this.#output.propose(batch, this.#cast("prepare", batch));
     return true;
   }
 
   /** Votes for the next proposal, if it is valid and complete. */
   #prepare({ time, slackMs }: Parameters<Agreement["advance"]>[0]): boolean {
     if (!this.#view.isActive || !this.mayVote || this.#isPrimary) return false;
-    const last = this.#last();
+    const last = this.#lastBatch();
     const batch = last && this.#view.proposed.get(last.index + 1);
     if (last === undefined || batch === undefined) return false;
     if (!this.#view.isInWindow(batch.index, this.chain.accepted.index)) return false;
     if (!isTimely(batch, last, { time, slackMs })) return false;
     if (!follows(batch, last) || !this.chain.isNext(batch, this.#find)) return false;
     this.#logBatch(batch);
-    this.#say.vote(this.#cast("prepare", batch));
+    this.#output.vote(this.#cast("prepare", batch));
     return true;
   }
 
   #cast(phase: Phase, batch: Pick<Batch, "index" | "digest">): Vote {
-    const { config, self, sign } = this.#parts;
-    assert(this.mayVote && this.#view.isActive, "a host votes only in an open view");
-    assert(batch.index > this.chain.accepted.index, "nobody votes for an accepted batch");
+    const { config, self, sign } = this.#deps;
+    assert(this.mayVote && this.#view.isActive, "a host votes only in an active view");
+    assert(batch.index > this.chain.accepted.index, "no writer votes for an accepted batch");
     assert(this.#log.has(batch), "a batch is logged before its vote");
     const point = { phase, view: this.#view.number, index: batch.index, digest: batch.digest };
     const earlier = this.votes.ballots.of(self, point);
@@ -278,7 +288,7 @@ export class Agreement {
     const vote = { ...point, author: self, signature: sign(voteBytes(config, point)) };
     this.votes.ballots.add(vote);
     this.#view.hasVoted = true;
-    this.#logStanding();
+    this.#logState();
     const certificate = this.votes.ballots.certificate(vote);
     if (certificate !== undefined) this.votes.keep(certificate, this.#view);
     return vote;
@@ -288,10 +298,10 @@ export class Agreement {
     this.#log.proposed(batch, this.chain.requestsOf(batch));
   }
 
-  #logStanding(): void {
-    const { number: view, isActive, opening } = this.#view;
-    const standing = { view, isActive, opening, tip: this.#tip, votes: this.ownVotes };
-    this.#log.standing(standing, this.chain.accepted.index);
+  #logState(): void {
+    const { number: view, isActive, opening: newView } = this.#view;
+    const state = { view, isActive, opening: newView, tip: this.#tip, votes: this.ownVotes };
+    this.#log.standing(state, this.chain.accepted.index);
   }
 
   /** Casts the commit vote for a prepared batch, once it and its predecessors are complete. */
@@ -301,27 +311,27 @@ export class Agreement {
       const slot = { phase: "commit", view: this.#view.number, index } as const;
       if (
         !isNear(index, this.chain.accepted.index) ||
-        this.votes.ballots.of(this.#parts.self, slot) !== undefined
+        this.votes.ballots.of(this.#deps.self, slot) !== undefined
       )
         continue;
       if (this.chain.missingFor(certificate, this.#find).length > 0) continue;
       assert(certificate.phase === "prepare", "a commit vote follows prepare votes");
       assert(certificate.view === this.#view.number, "a quorum prepared the batch in this view");
-      this.#raise(tipOf(certificate));
+      this.#raiseTip(tipOf(certificate));
       for (const batch of this.chain.pathTo(certificate) as readonly Batch[]) this.#logBatch(batch);
-      this.#say.vote(this.#cast("commit", certificate));
+      this.#output.vote(this.#cast("commit", certificate));
       return true;
     }
     return false;
   }
 
-  /** Takes a tip that a peer has proven. */
+  /** Adopts a tip that a peer has proven. */
   learn(tip: Tip): void {
     if (tip.certificate !== undefined) this.votes.compare(tip.certificate);
-    if (isNear(tip.index, this.chain.accepted.index)) this.#raise(tip);
+    if (isNear(tip.index, this.chain.accepted.index)) this.#raiseTip(tip);
   }
 
-  #raise(tip: Tip): void {
+  #raiseTip(tip: Tip): void {
     assert(tip.certificate !== undefined || !isHigher(tip, this.#tip), "a higher tip is proven");
     if (isHigher(tip, this.#tip)) this.#tip = tip;
   }
@@ -331,7 +341,7 @@ export class Agreement {
     if (certificate === undefined) return false;
     const known = this.chain.acceptedAt(certificate.index);
     if (known !== undefined && known !== certificate.digest)
-      this.#say.violation(`quorums accepted two different batches ${certificate.index}`);
+      this.#output.violation(`quorums accepted two different batches ${certificate.index}`);
     if (
       certificate.index <= this.chain.accepted.index ||
       this.chain.missingFor(certificate, this.#find).length > 0
@@ -340,30 +350,30 @@ export class Agreement {
     for (const batch of this.chain.pathTo(certificate) as readonly Batch[])
       this.#acceptOne(batch, nowMs);
     assert(this.chain.accepted.digest === certificate.digest, "a certified batch is accepted");
-    this.#raise(tipOf(certificate));
-    this.#say.certified(certificate);
+    this.#raiseTip(tipOf(certificate));
+    this.#output.certified(certificate);
     return true;
   }
 
   #acceptOne(batch: Batch, nowMs: number): void {
     const requests = this.chain.requestsOf(batch);
     this.#log.accepted(batch, requests);
-    const { tickets, again } = this.requests.order(batch, requests, nowMs);
+    const { tickets, again: renumbered } = this.requests.order(batch, requests, nowMs);
     this.chain.accept(batch);
     this.#acceptedMs = nowMs;
     this.#view.forget(batch.index);
-    this.#say.accept(acceptedBatch(batch, requests, tickets));
-    for (const request of again) this.#say.request(request);
+    this.#output.accept(acceptedBatch(batch, requests, tickets));
+    for (const request of renumbered) this.#output.request(request);
   }
 
-  /** Votes from now on. */
+  /** Enables voting. */
   vote(): void {
     assert(this.forgotten === undefined, "a host that forgot its votes casts none");
     this.mayVote = true;
     if (this.#view.isActive || this.leaving !== undefined) return;
     // Peers may have lost the view change from before the restart.
-    const { certificate, ...change } = this.#leaveFor(this.#view.number, false);
-    this.#say.leave(change, certificate);
+    const { certificate, ...change } = this.#signViewChange(this.#view.number, false);
+    this.#output.leave(change, certificate);
   }
 
   /** Signs nothing more: this host has left the group. */
@@ -373,51 +383,51 @@ export class Agreement {
     this.requests.close();
   }
 
-  /** Whether this host can leave its view: it votes, or says that it forgot its votes. */
+  /** Whether this host can leave its view: it votes, or declares that it forgot its votes. */
   get mayLeave(): boolean {
     return this.mayVote || this.forgotten !== undefined;
   }
 
-  /** Leaves for a later view, and votes in no earlier one from then on. */
-  leave(wanted: number): void {
-    assert(wanted > this.#view.number, "a host leaves for later views only");
+  /** Starts a view change to a later view. From then on, this host votes in no earlier one. */
+  leave(targetView: number): void {
+    assert(targetView > this.#view.number, "a host leaves for later views only");
     const isReturning = this.forgotten !== undefined;
-    const view = Math.max(wanted, (this.forgotten?.view ?? -1) + 1);
+    const view = Math.max(targetView, (this.forgotten?.view ?? -1) + 1);
     if (view <= this.#view.number || !this.mayLeave) return;
     this.#view = new View({ view, isActive: false, opening: undefined, base: this.#view.base });
-    const { certificate, ...change } = this.#leaveFor(view, isReturning);
-    this.#logStanding();
-    this.#say.leave(change, certificate);
+    const { certificate, ...change } = this.#signViewChange(view, isReturning);
+    this.#logState();
+    this.#output.leave(change, certificate);
   }
 
-  #leaveFor(view: number, isReturning: boolean): ProvenChange {
-    return this.departures.sign({ view, tip: this.#tip, isReturning }, this.#parts);
+  #signViewChange(view: number, isReturning: boolean): ProvenChange {
+    return this.departures.sign({ view, tip: this.#tip, isReturning }, this.#deps);
   }
 
-  /** Opens the view, if this host is its primary and a quorum has left for it. */
-  #open(): boolean {
+  /** Starts the new view, if this host is its primary and has view-change messages from a quorum. */
+  #startView(): boolean {
     if (this.#view.isActive || !this.#isPrimary) return false;
-    const found = this.departures.opening(this.#view.number);
-    if (found === undefined) return false;
-    this.#enter(found.opening, found.base);
-    this.#say.open(found.opening);
+    const justified = this.departures.opening(this.#view.number);
+    if (justified === undefined) return false;
+    this.#enter(justified.opening, justified.base);
+    this.#output.open(justified.opening);
     return true;
   }
 
-  #enter(opening: Opening, base: Tip): void {
-    assert(opening.view >= this.#view.number, "a writer never goes back to an earlier view");
-    const isOpen = opening.view === this.#view.number && this.#view.isActive;
-    assert(!isOpen || !this.#view.hasVoted, "nobody votes on two bases in one view");
-    this.#view = new View({ view: opening.view, isActive: true, opening, base });
-    this.#raise(base);
+  #enter(newView: Opening, base: Tip): void {
+    assert(newView.view >= this.#view.number, "a writer never goes back to an earlier view");
+    const isCurrentView = newView.view === this.#view.number && this.#view.isActive;
+    assert(!isCurrentView || !this.#view.hasVoted, "no writer votes on two bases in one view");
+    this.#view = new View({ view: newView.view, isActive: true, opening: newView, base });
+    this.#raiseTip(base);
     // What earlier views prepared is accepted with the first batch of this one.
     const isAhead = base.index > this.chain.accepted.index;
     if (isAhead) this.wantedUntil = Math.max(this.wantedUntil, base.index + 1);
-    this.#logStanding();
+    this.#logState();
     this.votes.recount(this.#view);
   }
 
-  /** Names of everything that is missing here. */
+  /** Names of all records that this host lacks. */
   get missing(): readonly RecordName[] {
     return this.#view.missing(this.chain, this.#find, this.votes.committed);
   }

@@ -2,10 +2,10 @@ import { type Author, assert } from "../base/index.ts";
 import { window } from "./config.ts";
 import type { Phase, Slot, Vote, VoteCertificate } from "./vote.ts";
 
-/** Votes kept of each writer: both phases of all batches in flight, in a few views. */
+/** Votes kept per writer: both phases of all batches in flight, in a few views. */
 const votesPerWriter = 8 * window;
 
-function keyOf({ phase, view, index }: Slot): string {
+function slotKey({ phase, view, index }: Slot): string {
   return `${phase} ${view} ${index}`;
 }
 
@@ -34,7 +34,7 @@ export class Ballots {
   }
 
   of(author: Author, slot: Slot): Vote | undefined {
-    return this.#votes.get(author)?.get(keyOf(slot));
+    return this.#votes.get(author)?.get(slotKey(slot));
   }
 
   /** All stored votes of a writer, oldest first. */
@@ -60,8 +60,8 @@ export class Ballots {
   add(vote: Vote): void {
     const votes = this.#votes.get(vote.author);
     if (votes === undefined) return;
-    assert((votes.get(keyOf(vote)) ?? vote).digest === vote.digest, "a writer votes once a slot");
-    votes.set(keyOf(vote), vote);
+    assert((votes.get(slotKey(vote)) ?? vote).digest === vote.digest, "a writer votes once a slot");
+    votes.set(slotKey(vote), vote);
     if (votes.size <= votesPerWriter) return;
     assert(votes.size === votesPerWriter + 1, "votes are added one by one");
     for (const oldest of votes.keys()) {
@@ -82,7 +82,10 @@ export class Ballots {
     return { ...slot, digest, votes: votes.slice(0, this.#quorum) };
   }
 
-  /** A vote of this phase for a batch above `tip`: an author that then names `tip` hides that batch. */
+  /**
+   * Returns the author's vote of this phase for a batch above `tip`. A view change that names `tip` conceals that
+   * batch.
+   */
   hidden(author: Author, phase: Phase, tip: { view: number; index: number }): Vote | undefined {
     for (const vote of this.by(author))
       if (

@@ -38,7 +38,7 @@ export interface Request {
   readonly digest: Digest;
 }
 
-/** Bytes that a request signs. They include epoch and number, so nobody can replay it under others. */
+/** Bytes that a request signs. They include epoch and number, so it cannot be replayed under others. */
 function requestBytes(
   { group, epoch }: PbftConfig,
   request: { readonly author: Author; readonly number: number; readonly payload: Uint8Array },
@@ -50,10 +50,15 @@ function requestBytes(
 
 function signRequest(
   config: PbftConfig,
-  of: { readonly author: Author; readonly number: number; readonly payload: Uint8Array },
+  request: { readonly author: Author; readonly number: number; readonly payload: Uint8Array },
   sign: (message: Uint8Array) => Uint8Array,
 ): Uint8Array {
-  return encode([of.author, of.number, of.payload, sign(requestBytes(config, of))]);
+  return encode([
+    request.author,
+    request.number,
+    request.payload,
+    sign(requestBytes(config, request)),
+  ]);
 }
 
 const requestShape: Shape<readonly [Author, number, Uint8Array, Uint8Array]> = (value, what) => {
@@ -77,7 +82,10 @@ export function readRequest(wire: Uint8Array): Result<Request> {
   const segments = readPayload(payload);
   if (!segments.ok) return segments;
   return ok({
-    ...{ author, number, wire, segments: segments.value },
+    author,
+    number,
+    wire,
+    segments: segments.value,
     digest: taggedDigest("request", wire),
   });
 }
@@ -119,7 +127,7 @@ export interface RequestName {
   readonly digest: Digest;
 }
 
-/** A primary's proposal for one place in the order. Its digest covers `prev`, and so all batches before it. */
+/** A primary's proposal for one position in the order. Its digest covers `prev`, and so all batches before it. */
 export interface Batch extends BatchPoint {
   /** Digest of batch `index − 1`. */
   readonly prev: Digest;
@@ -130,12 +138,12 @@ export interface Batch extends BatchPoint {
   readonly wire: Uint8Array;
 }
 
-/** Most requests that one batch names. */
+/** Maximum number of requests in one batch. */
 export const requestsPerBatch = 256;
 /** Requests of one batch, in bytes; a single longer one is a batch of its own. */
 export const batchBytesMax = 8_388_608;
-assert(batchBytesMax <= limits.commitBytesMax, "an answer holds the payload of a batch");
-assert(requestsPerBatch <= limits.commitBlocksMax, "an answer holds all requests of a batch");
+assert(batchBytesMax <= limits.commitBytesMax, "a response holds the payload of a batch");
+assert(requestsPerBatch <= limits.commitBlocksMax, "a response holds all requests of a batch");
 // The name of a request takes 37 bytes, the count of a writer at most 9, and the rest less than 64.
 assert(
   requestsPerBatch * 37 + limits.committeeWritersMax * 9 + 64 <= limits.headerBytesMax,
@@ -147,7 +155,7 @@ export function makeBatch(content: Omit<Batch, "digest" | "wire">): Batch {
   const { index, prev, tsMs, requests, ordered } = content;
   assert(index > 0, "only the genesis batch has no predecessor");
   assert(Number.isInteger(tsMs), "peers read order time as a whole number");
-  const names = requests.map((one) => [one.author, fromHex(one.digest)]);
+  const names = requests.map((request) => [request.author, fromHex(request.digest)]);
   const wire = encode([index, fromHex(prev), tsMs, names, [...ordered]]);
   assert(requests.length <= requestsPerBatch, "a batch names few enough requests");
   assert(wire.length <= limits.headerBytesMax, "peers accept a batch of this size");
@@ -186,7 +194,7 @@ const batchShape: Shape<Omit<Batch, "digest" | "wire">> = (value, what) => {
 /** An encoded batch. */
 export const batchWire: Shape<Uint8Array> = bytes(limits.headerBytesMax);
 
-/** Reads a batch from any source without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads an untrusted batch without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
 export function readBatch(wire: Uint8Array): Result<Batch> {
   const decoded = read(wire, batchShape, "batch");
   return decoded.ok ? ok({ ...decoded.value, wire, digest: taggedDigest("batch", wire) }) : decoded;
@@ -196,8 +204,13 @@ export function readBatch(wire: Uint8Array): Result<Batch> {
 export function genesisBatch({ before, genesisDigest, startMs, keys }: PbftConfig): Batch {
   assert(keys.length > 0, "a committee has writers");
   return {
-    ...{ index: before, digest: genesisDigest, prev: genesisDigest, tsMs: startMs },
-    ...{ requests: [], ordered: keys.map(() => 0), wire: new Uint8Array(0) },
+    index: before,
+    digest: genesisDigest,
+    prev: genesisDigest,
+    tsMs: startMs,
+    requests: [],
+    ordered: keys.map(() => 0),
+    wire: new Uint8Array(0),
   };
 }
 
@@ -218,7 +231,6 @@ export function follows(batch: Batch, last: Batch): boolean {
 export function acceptedBatch(
   { index, digest: name, tsMs }: Batch,
   requests: readonly Request[],
-  /** Bound: constant: the default of an argument. */
   tickets: ReadonlyMap<Digest, readonly number[]> = new Map(),
 ): AcceptedBatch {
   assert(tickets.size <= requests.length, "tickets belong to requests of the batch");

@@ -17,11 +17,11 @@ export class Chain {
   /** Bound: the requests in `#batches`, `requestsPerBatch` (256) each; removed with the last batch that names them. */
   readonly #requests = new Map<Digest, Request>();
   /** Index → digest of the last accepted batches. Bound: the last 32 accepted batches. */
-  readonly #past = new Map<number, Digest>();
+  readonly #recentDigests = new Map<number, Digest>();
 
   constructor(accepted: Batch) {
     this.#accepted = accepted;
-    this.#past.set(accepted.index, accepted.digest);
+    this.#recentDigests.set(accepted.index, accepted.digest);
   }
 
   get accepted(): Batch {
@@ -38,7 +38,7 @@ export class Chain {
 
   /** Digest of the batch accepted at an index; `undefined` for old and future ones. */
   acceptedAt(index: number): Digest | undefined {
-    return this.#past.get(index);
+    return this.#recentDigests.get(index);
   }
 
   batch(digest: Digest): Batch | undefined {
@@ -49,7 +49,7 @@ export class Chain {
     return this.#requests.get(digest);
   }
 
-  /** Stores a batch beyond the accepted one. The oldest makes room. */
+  /** Stores a batch beyond the accepted one. If there are too many, the oldest is evicted. */
   add(batch: Batch): void {
     if (batch.index <= this.#accepted.index) return;
     this.#batches.set(batch.digest, batch);
@@ -68,10 +68,13 @@ export class Chain {
   /** Drops a batch, and the requests that no other one names. */
   #drop(batch: Batch): void {
     this.#batches.delete(batch.digest);
-    const named = new Set(
-      [...this.#batches.values()].flatMap(({ requests }) => requests.map((one) => one.digest)),
+    const referenced = new Set(
+      [...this.#batches.values()].flatMap(({ requests }) =>
+        requests.map((request) => request.digest),
+      ),
     );
-    for (const { digest } of batch.requests) if (!named.has(digest)) this.#requests.delete(digest);
+    for (const { digest } of batch.requests)
+      if (!referenced.has(digest)) this.#requests.delete(digest);
   }
 
   /** Returns the batches after the accepted one up to this one, in order, or the name of a missing one. */
@@ -105,11 +108,11 @@ export class Chain {
     });
   }
 
-  /** Whether all requests of a batch are here, and each is the next one of its author. */
+  /** Whether all requests of a batch are present, and each is the next one of its author. */
   isNext(batch: Batch, find: Find): boolean {
     if (this.lacking(batch, find).length > 0) return false;
     const bytes = this.requestsOf(batch).reduce((sum, { wire }) => sum + wire.length, 0);
-    // No answer could carry a longer batch to a host that lags behind.
+    // No response could carry a longer batch to a lagging host.
     if (batch.requests.length > 1 && bytes > batchBytesMax) return false;
     const ordered = [...(this.batch(batch.prev)?.ordered ?? [])];
     return batch.requests.every(({ author, digest }) => {
@@ -133,9 +136,9 @@ export class Chain {
     assert(batch.tsMs >= this.#accepted.tsMs, "order time never goes back");
     assert(batch.ordered.length === this.#accepted.ordered.length, "a batch counts every writer");
     this.#accepted = batch;
-    this.#past.set(batch.index, batch.digest);
-    this.#past.delete(batch.index - 4 * window);
-    assert(this.#past.size <= 4 * window, "only recent digests are kept");
+    this.#recentDigests.set(batch.index, batch.digest);
+    this.#recentDigests.delete(batch.index - 4 * window);
+    assert(this.#recentDigests.size <= 4 * window, "only recent digests are kept");
     // A batch that a peer sent in state transfer was never stored, but its requests were.
     this.#drop(batch);
     for (const other of [...this.#batches.values()])
@@ -145,8 +148,11 @@ export class Chain {
 
   #assertInvariants(): void {
     const { index, digest } = this.#accepted;
-    assert(this.#past.get(index) === digest, "the last accepted batch is among the recent ones");
-    assert(!this.#batches.has(digest), "an accepted batch is no proposal any more");
+    assert(
+      this.#recentDigests.get(index) === digest,
+      "the last accepted batch is among the recent ones",
+    );
+    assert(!this.#batches.has(digest), "an accepted batch is no longer a proposal");
     assert(this.#batches.size <= batchesMax, "few proposals are kept");
   }
 }

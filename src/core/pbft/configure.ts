@@ -22,18 +22,18 @@ const names: Readonly<Record<Votes, string>> = {
 };
 
 /**
- * Returns an algorithm in which writers vote on a primary's proposals. `misbehavioursOf` lists what they can be
- * convicted of, and `protocolOf` runs it.
+ * Returns an algorithm in which writers vote on a primary's proposals. `misbehaviourKinds` lists what they can be
+ * convicted of, and `makeProtocol` runs it.
  */
 export function votingWith(
   votes: Votes,
-  misbehavioursOf: (votes: Votes) => readonly MisbehaviourKind[],
-  protocolOf: MakeProtocol,
+  misbehaviourKinds: (votes: Votes) => readonly MisbehaviourKind[],
+  makeProtocol: MakeProtocol,
 ): Algorithm {
   const name = names[votes];
   const algorithm: Algorithm = {
     name,
-    misbehaviours: misbehavioursOf(votes),
+    misbehaviours: misbehaviourKinds(votes),
     configure: (parameters, budget) => {
       const [unknown] = Object.keys(Object(parameters) as object);
       if (unknown !== undefined)
@@ -41,11 +41,11 @@ export function votingWith(
       const { n, f, c, k } = budget;
       if (c !== 0 || k !== 0 || n < 3 * f + 1 || f < 0)
         return fail("GENESIS_CONSENSUS", `${name} needs 3f+1 writers to tolerate f, and c = k = 0`);
-      return ok(new ConfiguredVoting(algorithm, { budget, votes }, protocolOf));
+      return ok(new ConfiguredVoting(algorithm, { budget, votes }, makeProtocol));
     },
     configureFraction: ({ n }) => {
       const budget = { n, f: faultsTolerated(n), c: 0, k: 0 };
-      return ok(new ConfiguredVoting(algorithm, { budget, votes }, protocolOf));
+      return ok(new ConfiguredVoting(algorithm, { budget, votes }, makeProtocol));
     },
   };
   return algorithm;
@@ -75,18 +75,21 @@ export function votingOf(
 class ConfiguredVoting implements Configured {
   readonly algorithm: Algorithm;
   readonly parameters: unknown = {};
-  readonly #of: { readonly budget: FaultBudget; readonly votes: Votes };
-  readonly #make: MakeProtocol;
+  readonly #settings: { readonly budget: FaultBudget; readonly votes: Votes };
+  readonly #makeProtocol: MakeProtocol;
 
   constructor(
     algorithm: Algorithm,
-    of: { readonly budget: FaultBudget; readonly votes: Votes },
-    make: MakeProtocol,
+    settings: { readonly budget: FaultBudget; readonly votes: Votes },
+    makeProtocol: MakeProtocol,
   ) {
-    assert(of.budget.n > 3 * of.budget.f, "fewer than a third of the writers are faulty");
+    assert(
+      settings.budget.n > 3 * settings.budget.f,
+      "fewer than a third of the writers are faulty",
+    );
     this.algorithm = algorithm;
-    this.#of = of;
-    this.#make = make;
+    this.#settings = settings;
+    this.#makeProtocol = makeProtocol;
   }
 
   resize(n: number): Result<{ readonly budget: FaultBudget; readonly parameters: unknown }> {
@@ -94,20 +97,27 @@ class ConfiguredVoting implements Configured {
   }
 
   get identity(): readonly Value[] {
-    const { n, f } = this.#of.budget;
+    const { n, f } = this.#settings.budget;
     return [this.algorithm.name, n, f];
   }
 
   protocolOf(configuration: Configuration): Protocol {
     const { group, epoch, keys, startMs, batchesBefore: before } = configuration;
-    const { budget, votes } = this.#of;
+    const { budget, votes } = this.#settings;
     const quorum = quorumOf(budget);
     assert(keys.length === budget.n, "every writer has a key");
     assert(2 * quorum > budget.n + budget.f, "two quorums share an honest writer");
     const genesisDigest = taggedDigest("batch", encode([fromHex(group), epoch]));
-    return this.#make(this, {
-      ...{ group, epoch, keys, startMs, before, genesisDigest, votes },
-      ...{ f: budget.f, quorum },
+    return this.#makeProtocol(this, {
+      group,
+      epoch,
+      keys,
+      startMs,
+      before,
+      genesisDigest,
+      votes,
+      f: budget.f,
+      quorum,
     });
   }
 }

@@ -15,7 +15,7 @@ import type { Tip, VoteCertificate } from "./vote.ts";
 /** A view change with the certificate of its tip. */
 export type ProvenChange = ViewChange & { readonly certificate: VoteCertificate | undefined };
 
-/** The latest view change of each writer. */
+/** The latest view-change message of each writer. */
 export class Departures {
   readonly #config: PbftConfig;
   readonly #verifier: Verifier;
@@ -38,13 +38,13 @@ export class Departures {
 
   /** Signs and stores a view change of this host. */
   sign(
-    { tip, ...to }: { readonly view: number; readonly tip: Tip; readonly isReturning: boolean },
-    by: { readonly self: Author; readonly sign: (message: Uint8Array) => Uint8Array },
+    { tip, ...target }: { readonly view: number; readonly tip: Tip; readonly isReturning: boolean },
+    signer: { readonly self: Author; readonly sign: (message: Uint8Array) => Uint8Array },
   ): ProvenChange {
     const { certificate, ...name } = tip;
-    const signature = by.sign(changeBytes(this.#config, { ...to, tip: name }));
-    const change = { ...to, tip: name, author: by.self, signature, certificate };
-    this.#changes.set(by.self, change);
+    const signature = signer.sign(changeBytes(this.#config, { ...target, tip: name }));
+    const change = { ...target, tip: name, author: signer.self, signature, certificate };
+    this.#changes.set(signer.self, change);
     assert(this.#changes.size <= this.#config.keys.length, "only writers leave views");
     return change;
   }
@@ -56,31 +56,33 @@ export class Departures {
   add(change: ProvenChange): Result<boolean> {
     const { author, view, certificate } = change;
     if ((this.#changes.get(author)?.view ?? 0) >= view) return ok(false);
-    const by = { config: this.#config, verifier: this.#verifier };
-    if (!isChangeSigned(change, by.config, by.verifier))
+    const context = { config: this.#config, verifier: this.#verifier };
+    if (!isChangeSigned(change, context.config, context.verifier))
       return fail("BAD_SIGNATURE", `writer ${author} did not sign a change to view ${view}`);
-    const tip = provenTip(change.tip, certificate, by);
+    const tip = provenTip(change.tip, certificate, context);
     if (!tip.ok) return tip;
     this.#changes.set(author, change);
     assert(this.#changes.size <= this.#config.keys.length, "only writers leave views");
     return ok(true);
   }
 
-  /** Returns the opening and the base of a view once a quorum has left for it; `undefined` before. */
+  /**
+   * Returns the new-view message and the base of a view once a quorum has sent view changes for it; `undefined` before.
+   */
   opening(view: number): { readonly opening: Opening; readonly base: Tip } | undefined {
     const { quorum } = this.#config;
-    assert(view > 0, "the first view has no opening");
+    assert(view > 0, "the first view has no new-view message");
     const changes = [...this.#changes.values()].filter((change) => change.view === view);
     if (changes.length < quorum) return undefined;
     const chosen = changes.slice(0, quorum);
     const highest = highestOf(chosen);
-    const opening = {
+    const newView = {
       view,
       changes: chosen.map(({ certificate: _, ...change }) => change),
       certificate: chosen.find(({ tip }) => tip === highest)?.certificate,
     };
-    const base = baseOf(opening, this.#config, this.#verifier);
-    assert(base.ok, "verified view changes justify an opening");
-    return { opening, base: base.value };
+    const base = baseOf(newView, this.#config, this.#verifier);
+    assert(base.ok, "verified view changes justify a new view");
+    return { opening: newView, base: base.value };
   }
 }

@@ -5,20 +5,26 @@ import type { VerifyContext } from "./intake.ts";
 import type { Aside, PbftMessage } from "./messages.ts";
 import { isSigned, type Vote } from "./vote.ts";
 
-/** Returns the first message to a peer: where this host stands, and the peer's latest vote that it knows. */
+/**
+ * Returns the handshake, the first message to a peer: this host's view and tip, and the peer's latest vote that it has.
+ */
 export function helloTo(
   peer: Author,
   { view, tip, votes }: Agreement,
-  { group, epoch, ...aside }: Pick<PbftConfig, "group" | "epoch"> & Aside,
+  { group, epoch, ...status }: Pick<PbftConfig, "group" | "epoch"> & Aside,
 ): PbftMessage {
   const { certificate, ...name } = tip;
   assert(certificate !== undefined || tip.view === 0, "only the genesis needs no certificate");
   assert((certificate ?? tip).digest === tip.digest, "a tip comes with its own certificate");
   return {
     type: "hello",
-    ...{ group, epoch, view, tip: name, certificate },
+    group,
+    epoch,
+    view,
+    tip: name,
+    certificate,
     newestOfYou: votes.ballots.newest(peer),
-    ...aside,
+    ...status,
   };
 }
 
@@ -32,16 +38,16 @@ export function ownVoteIn(
 }
 
 /** Yields everything in flight that a peer may have missed while it had no link or lagged behind. */
-export function* missedBy(agreement: Agreement, aside: Aside): Generator<PbftMessage> {
-  const { leaving, opening, proposals, ownVotes, requests } = agreement;
-  assert(leaving === undefined || opening === undefined, "a host waits for a view or is in one");
+export function* missedBy(agreement: Agreement, status: Aside): Generator<PbftMessage> {
+  const { leaving: viewChange, opening: newView, proposals, ownVotes, requests } = agreement;
+  assert(viewChange === undefined || newView === undefined, "a host waits for a view or is in one");
   for (const { wire } of requests.own) yield { type: "request", wire };
-  if (leaving !== undefined) {
-    const { certificate, ...change } = leaving;
-    yield { type: "view-change", change, certificate, ...aside };
+  if (viewChange !== undefined) {
+    const { certificate, ...change } = viewChange;
+    yield { type: "view-change", change, certificate, ...status };
   }
-  if (opening !== undefined) yield { type: "opening", opening };
+  if (newView !== undefined) yield { type: "opening", opening: newView };
   for (const { batch, vote } of proposals)
-    yield { type: "propose", batch: batch.wire, vote, ...aside };
-  for (const vote of ownVotes) yield { type: "vote", vote, ...aside };
+    yield { type: "propose", batch: batch.wire, vote, ...status };
+  for (const vote of ownVotes) yield { type: "vote", vote, ...status };
 }

@@ -1,3 +1,13 @@
+/**
+ * PBFT (Castro and Liskov) and its collector variant, which differ only in where votes go. `protocol.ts` and
+ * `configure.ts` are the entry points. `participant.ts` is one writer's instance, with `handshake.ts`, `view-timer.ts`,
+ * `crash-recovery.ts` and `network-time.ts`.
+ *
+ * Read `agreement.ts` first: pre-prepare, prepare, commit and view change. It drives `requests.ts`, `chain.ts` (of
+ * batches), `vote-counter.ts`, `view.ts`, `view-changes.ts` and `vote-log.ts`; `restored.ts` reads the write-ahead log
+ * back. `vote.ts`, `view-change.ts`, `range.ts` (state transfer) and `misbehaviour.ts` define what others can verify.
+ */
+
 export { genesisBatch, makeBatch, nextBatch, readBatch, requestMaker } from "./batch.ts";
 export { readCertificate } from "./certificate.ts";
 export { votingForVerifiers, votingOf } from "./configure.ts";

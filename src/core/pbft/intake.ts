@@ -7,7 +7,7 @@ import type { PbftMessage } from "./messages.ts";
 import { type BatchChain, verifyChain } from "./range.ts";
 import { readPart } from "./records.ts";
 
-/** What it takes to verify data from peers before the agreement sees it. */
+/** What is needed to verify data from peers before the agreement sees it. */
 export interface VerifyContext {
   readonly config: PbftConfig;
   readonly verifier: Verifier;
@@ -15,7 +15,7 @@ export interface VerifyContext {
   readonly nowMs: number;
 }
 
-/** Messages that only bring data for the agreement. */
+/** Messages that only carry data for the agreement. */
 type DataMessage = Extract<
   PbftMessage,
   { type: "request" | "propose" | "certificate" | "opening" | "records" }
@@ -25,11 +25,11 @@ type DataMessage = Extract<
 export function takeData(
   agreement: Agreement,
   message: DataMessage,
-  by: VerifyContext & { readonly from: Author },
+  context: VerifyContext & { readonly from: Author },
 ): Result<unknown> {
   switch (message.type) {
     case "request":
-      return takeRequest(agreement, message.wire, by);
+      return receiveRequest(agreement, message.wire, context);
     case "propose": {
       const batch = readBatch(message.batch);
       return batch.ok ? agreement.onProposal(batch.value, message.vote) : batch;
@@ -37,14 +37,14 @@ export function takeData(
     case "certificate":
       return agreement.onCertificate(message.certificate);
     case "opening":
-      return agreement.onOpening(message.opening, by.from);
+      return agreement.onOpening(message.opening, context.from);
     case "records":
-      return takeRecords(agreement, message.wires, by);
+      return receiveRecords(agreement, message.wires, context);
   }
 }
 
-/** Takes a request, whichever peer sent it. Faults: those of {@link verifyRequest}. */
-function takeRequest(
+/** Verifies and stores a request, whichever peer sent it. Faults: those of {@link verifyRequest}. */
+function receiveRequest(
   agreement: Agreement,
   wire: Uint8Array,
   { config, verifier, nowMs }: VerifyContext,
@@ -57,10 +57,10 @@ function takeRequest(
 }
 
 /**
- * Takes requests and batches that are missing, and ignores all others. Faults: those of {@link verifyRequest} and
+ * Stores the requests and batches that are missing, and ignores all others. Faults: those of {@link verifyRequest} and
  * {@link readPart}.
  */
-function takeRecords(
+function receiveRecords(
   agreement: Agreement,
   wires: readonly Uint8Array[],
   { config, verifier }: VerifyContext,
@@ -84,13 +84,15 @@ function isBatch(part: Request | Batch): part is Batch {
   return "prev" in part;
 }
 
-/** Takes accepted batches. Returns false if none of them is new. Faults: those of {@link verifyChain}. */
+/**
+ * Verifies and accepts batches from state transfer. Returns false if none is new. Faults: those of {@link verifyChain}.
+ */
 export function takeRange(
   agreement: Agreement,
   range: BatchChain,
-  { nowMs, ...by }: VerifyContext,
+  { nowMs, ...context }: VerifyContext,
 ): Result<boolean> {
-  const verified = verifyChain(range, agreement.chain.accepted, by);
+  const verified = verifyChain(range, agreement.chain.accepted, context);
   if (!verified.ok) return verified;
   if (verified.value.batches.length === 0) return ok(false);
   agreement.onChain(verified.value, nowMs);

@@ -3,15 +3,17 @@ import type { Votes } from "./config.ts";
 import { votingWith } from "./configure.ts";
 import { judgePbft, misbehavioursOf, type PbftMisbehaviour } from "./misbehaviour.ts";
 
-const judging = (votes: Votes): Algorithm =>
+const judgeOnlyAlgorithm = (votes: Votes): Algorithm =>
   votingWith(votes, misbehavioursOf, (configured, config) =>
     judgingOnly(configured, (proof: Misbehaviour, verifier) =>
       judgePbft(proof as PbftMisbehaviour, { config, verifier }),
     ),
   );
 
-/** Both algorithms for programs that verify what their writers certified, and judge them, but do not take part. */
+/**
+ * Both algorithms for programs that verify certificates and proofs of misbehaviour, but do not take part in consensus.
+ */
 export const votingForJudges: readonly Algorithm[] = [
-  judging("to-everybody"),
-  judging("to-the-primary"),
+  judgeOnlyAlgorithm("to-everybody"),
+  judgeOnlyAlgorithm("to-the-primary"),
 ];

@@ -34,7 +34,7 @@ import {
   voteValue,
 } from "./vote.ts";
 
-/** The sender's last accepted batch and its clock, which most messages carry along. */
+/** The sender's last accepted batch and its clock, piggybacked on most messages. */
 export interface Aside {
   readonly accepted: number;
   readonly clockMs: number;
@@ -42,7 +42,7 @@ export interface Aside {
 
 /** Messages between writers, one in each frame. */
 export type PbftMessage =
-  /** The first message on every link, in both directions. */
+  /** The handshake: the first message on every link, in both directions. */
   | ({
       readonly type: "hello";
       readonly group: Digest;
@@ -54,7 +54,7 @@ export type PbftMessage =
       readonly newestOfYou: Vote | undefined;
     } & Aside)
   | { readonly type: "request"; readonly wire: Uint8Array }
-  /** The primary's proposal, with its own vote for it. */
+  /** Pre-prepare: the primary's proposal, with its own vote for it. */
   | ({ readonly type: "propose"; readonly batch: Uint8Array; readonly vote: Vote } & Aside)
   | ({ readonly type: "vote"; readonly vote: Vote } & Aside)
   | { readonly type: "certificate"; readonly certificate: VoteCertificate }
@@ -63,19 +63,19 @@ export type PbftMessage =
       readonly change: ViewChange;
       readonly certificate: VoteCertificate | undefined;
     } & Aside)
-  /** The primary opens a view. */
+  /** New-view: the primary starts a view. */
   | { readonly type: "opening"; readonly opening: Opening }
   | { readonly type: "fetch"; readonly names: readonly RecordName[] }
   | { readonly type: "records"; readonly wires: readonly Uint8Array[] }
   | { readonly type: "sync"; readonly after: number }
   | { readonly type: "range"; readonly range: BatchChain }
   /**
-   * Asks for batches up to `until`, even without payload, and for everything in flight once more. Sent by a writer that
-   * recovers or has caught up.
+   * Requests batches up to `until`, even without payload, and a retransmission of everything in flight. Sent by a
+   * writer that is recovering or has caught up.
    */
   | { readonly type: "nudge"; readonly until: number };
 
-/** Codes of the messages. Beyond 23 they take two bytes, which tells these messages from all others. */
+/** Codes of the messages. Beyond 23 they take two bytes, which distinguishes these messages from all others. */
 const codes = {
   hello: 0x40,
   request: 0x41,
@@ -95,15 +95,18 @@ function orNull<T>(value: T | undefined, write: (value: T) => Value): Value {
   return value === undefined ? null : write(value);
 }
 
-function contentOf(message: PbftMessage): readonly Value[] {
+function messageValues(message: PbftMessage): readonly Value[] {
   switch (message.type) {
     case "hello":
       return [
-        ...[fromHex(message.group), message.epoch, message.view],
+        fromHex(message.group),
+        message.epoch,
+        message.view,
         [message.tip.view, message.tip.index, fromHex(message.tip.digest)],
         orNull(message.certificate, certificateValue),
         orNull(message.newestOfYou, voteValue),
-        ...[message.accepted, message.clockMs],
+        message.accepted,
+        message.clockMs,
       ];
     case "request":
       return [message.wire];
@@ -117,12 +120,13 @@ function contentOf(message: PbftMessage): readonly Value[] {
       return [
         changeValue(message.change),
         orNull(message.certificate, certificateValue),
-        ...[message.accepted, message.clockMs],
+        message.accepted,
+        message.clockMs,
       ];
     case "opening":
       return [openingValue(message.opening)];
     case "fetch":
-      return [message.names.map(({ place, digest: name }) => [place, fromHex(name)])];
+      return [message.names.map(({ place: position, digest: name }) => [position, fromHex(name)])];
     case "records":
       return [message.wires];
     case "sync":
@@ -136,19 +140,19 @@ function contentOf(message: PbftMessage): readonly Value[] {
 
 /** Encodes a message as one frame. */
 export function encodePbftMessage(message: PbftMessage): Uint8Array {
-  const frame = encode([codes[message.type], ...contentOf(message)]);
+  const frame = encode([codes[message.type], ...messageValues(message)]);
   assert(isPbftMessage(frame), "peers recognise the message");
   return frame;
 }
 
 const nameShape: Shape<RecordName> = (value, what) => {
-  const [place, name] = fields(2)(value, what);
-  return { place: natural()(place, `${what}.place`), digest: digest(name, `${what}.digest`) };
+  const [position, name] = fields(2)(value, what);
+  return { place: natural()(position, `${what}.place`), digest: digest(name, `${what}.digest`) };
 };
 
 const clockShape = natural(2 ** 48 - 1);
 
-function asideOf(accepted: Value | undefined, clockMs: Value | undefined, what: string): Aside {
+function readStatus(accepted: Value | undefined, clockMs: Value | undefined, what: string): Aside {
   return {
     accepted: natural()(accepted, `${what}.accepted`),
     clockMs: clockShape(clockMs, `${what}.clockMs`),
@@ -176,7 +180,7 @@ const shapes: Readonly<Record<number, Shape<PbftMessage>>> = {
       },
       certificate: optional(certificateShape)(certificate, `${what}.certificate`) ?? undefined,
       newestOfYou: optional(voteShape)(newest, `${what}.newestOfYou`) ?? undefined,
-      ...asideOf(accepted, clockMs, what),
+      ...readStatus(accepted, clockMs, what),
     };
   },
   [codes.request]: (value, what) => ({
@@ -189,7 +193,7 @@ const shapes: Readonly<Record<number, Shape<PbftMessage>>> = {
       type: "propose",
       batch: batchWire(batch, `${what}.batch`),
       vote: voteShape(vote, `${what}.vote`),
-      ...asideOf(accepted, clockMs, what),
+      ...readStatus(accepted, clockMs, what),
     };
   },
   [codes.vote]: (value, what) => {
@@ -197,7 +201,7 @@ const shapes: Readonly<Record<number, Shape<PbftMessage>>> = {
     return {
       type: "vote",
       vote: voteShape(vote, `${what}.vote`),
-      ...asideOf(accepted, clockMs, what),
+      ...readStatus(accepted, clockMs, what),
     };
   },
   [codes.certificate]: (value, what) => ({
@@ -210,7 +214,7 @@ const shapes: Readonly<Record<number, Shape<PbftMessage>>> = {
       type: "view-change",
       change: changeShape(change, `${what}.change`),
       certificate: optional(certificateShape)(certificate, `${what}.certificate`) ?? undefined,
-      ...asideOf(accepted, clockMs, what),
+      ...readStatus(accepted, clockMs, what),
     };
   },
   [codes.opening]: (value, what) => ({
@@ -246,15 +250,15 @@ const messageShape: Shape<PbftMessage> = (value, what) => {
   return shape(value, what);
 };
 
-/** Bound: constant: the message codes. */
-const numbers: ReadonlySet<number> = new Set(Object.values(codes));
-assert(numbers.size === Object.keys(codes).length, "every message has a code of its own");
-assert(Math.min(...numbers) > 23 && Math.max(...numbers) < 256, "every code takes two bytes");
-assert(Object.keys(shapes).length === numbers.size, "every message can be read");
+/** Bound: the fixed set of message codes. */
+const knownCodes: ReadonlySet<number> = new Set(Object.values(codes));
+assert(knownCodes.size === Object.keys(codes).length, "every message has a code of its own");
+assert(Math.min(...knownCodes) > 23 && Math.max(...knownCodes) < 256, "every code takes two bytes");
+assert(Object.keys(shapes).length === knownCodes.size, "every message can be read");
 
 /** Whether a frame holds such a message: a short array that begins with one of the codes. */
 export function isPbftMessage([head = 0, size, code = -1]: Uint8Array): boolean {
-  return head > 0x80 && head < 0x98 && size === 0x18 && numbers.has(code);
+  return head > 0x80 && head < 0x98 && size === 0x18 && knownCodes.has(code);
 }
 
 /** Reads one frame from a peer. Faults: MALFORMED_*, NOT_CANONICAL. */

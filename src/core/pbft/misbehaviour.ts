@@ -23,7 +23,7 @@ import {
   voteValue,
 } from "./vote.ts";
 
-/** Two votes of one writer for the same slot. A primary that proposes two batches for one place votes twice too. */
+/** Two votes of one writer for the same slot. A primary that proposes two batches for one index votes twice too. */
 export interface DoubleVote extends SignedTwins {
   readonly kind: `${string}double-vote`;
   readonly author: Author;
@@ -31,7 +31,7 @@ export interface DoubleVote extends SignedTwins {
   readonly slot: Slot;
 }
 
-/** A writer sent a commit vote for a batch, and then left for a later view with a tip below that batch. */
+/** A writer sent a commit vote for a batch, and then a view change to a later view with a tip below that batch. */
 export interface HiddenBatch {
   readonly kind: `${string}hidden-batch`;
   readonly vote: Vote;
@@ -52,12 +52,15 @@ const allCodes = Object.values(names).flatMap(({ codes }) => codes);
 assert(new Set(allCodes).size === allCodes.length, "every kind of misbehaviour has its own code");
 
 export function doubleVoteOf(config: PbftConfig, first: Vote, second: Vote): DoubleVote {
-  const half = ({ digest: body, signature }: Vote) => ({ body, signature });
+  const signedBody = ({ digest: body, signature }: Vote) => ({ body, signature });
   const { author, phase, view, index } = first;
   return {
     kind: `${names[config.votes].prefix}double-vote`,
-    ...{ author, epoch: config.epoch, slot: { phase, view, index } },
-    ...{ first: half(first), second: half(second) },
+    author,
+    epoch: config.epoch,
+    slot: { phase, view, index },
+    first: signedBody(first),
+    second: signedBody(second),
   };
 }
 
@@ -65,7 +68,7 @@ export function hiddenBatchOf(config: PbftConfig, vote: Vote, change: ViewChange
   return { kind: `${names[config.votes].prefix}hidden-batch`, vote, change };
 }
 
-const slotOf = (values: readonly (Value | undefined)[], what: string): Slot => {
+const readSlot = (values: readonly (Value | undefined)[], what: string): Slot => {
   const [phase, view, index] = values;
   const phases: readonly Phase[] = ["prepare", "commit"];
   return {
@@ -81,7 +84,9 @@ export function misbehavioursOf(votes: Votes): readonly MisbehaviourKind[] {
     kind: `${prefix}double-vote`,
     code: codes[0],
     value: ({ author, epoch, slot, ...twins }) => [
-      ...[author, epoch, ...slotValues(slot)],
+      author,
+      epoch,
+      ...slotValues(slot),
       ...twinValues(twins),
     ],
     shape: (value, what) => {
@@ -90,7 +95,7 @@ export function misbehavioursOf(votes: Votes): readonly MisbehaviourKind[] {
         kind: `${prefix}double-vote`,
         author: authorShape(author, `${what}.author`),
         epoch: natural(2 ** 32 - 1)(epoch, `${what}.epoch`),
-        slot: slotOf([phase, view, index], what),
+        slot: readSlot([phase, view, index], what),
         first: signedBodyShape(first, `${what}.first`),
         second: signedBodyShape(second, `${what}.second`),
       };
@@ -112,29 +117,29 @@ export function misbehavioursOf(votes: Votes): readonly MisbehaviourKind[] {
   return [doubleVote, hiddenBatch];
 }
 
-/** Judges a proof. Pure: every host comes to the same verdict, offline. Faults: NOT_PROVEN. */
+/** Verifies a proof of misbehaviour. Pure: every host comes to the same verdict, offline. Faults: NOT_PROVEN. */
 export function judgePbft(
   proof: PbftMisbehaviour,
-  by: { readonly config: PbftConfig; readonly verifier: Verifier },
+  context: { readonly config: PbftConfig; readonly verifier: Verifier },
 ): Result<Finding> {
-  return "slot" in proof ? judgeTwins(proof, by) : judgeHidden(proof, by);
+  return "slot" in proof ? judgeTwins(proof, context) : judgeHidden(proof, context);
 }
 
-interface Judge {
+interface JudgeContext {
   readonly config: PbftConfig;
   readonly verifier: Verifier;
 }
 
-function judgeTwins(proof: DoubleVote, { config, verifier }: Judge): Result<Finding> {
+function judgeTwins(proof: DoubleVote, { config, verifier }: JudgeContext): Result<Finding> {
   const { author, epoch, slot } = proof;
   const key = config.keys[author];
   if (key === undefined || epoch !== config.epoch)
     return fail("NOT_PROVEN", "no such writer or epoch");
-  const proves = areSignedTwins(proof, ({ body, signature }) =>
+  const isProven = areSignedTwins(proof, ({ body, signature }) =>
     verifier.verify(key, voteBytes(config, { ...slot, digest: body }), signature),
   );
-  if (!proves) return fail("NOT_PROVEN", "not two different votes that the writer signed");
-  assert(proof.first.body !== proof.second.body, "nobody is convicted of one vote");
+  if (!isProven) return fail("NOT_PROVEN", "not two different votes that the writer signed");
+  assert(proof.first.body !== proof.second.body, "a conviction needs two different votes");
   const { phase, view, index } = slot;
   return ok({
     author,
@@ -143,14 +148,17 @@ function judgeTwins(proof: DoubleVote, { config, verifier }: Judge): Result<Find
   });
 }
 
-function judgeHidden({ vote, change }: HiddenBatch, { config, verifier }: Judge): Result<Finding> {
-  const isLie =
+function judgeHidden(
+  { vote, change }: HiddenBatch,
+  { config, verifier }: JudgeContext,
+): Result<Finding> {
+  const isContradiction =
     vote.author === change.author &&
     vote.phase === "commit" &&
     !change.isReturning &&
     vote.view < change.view &&
     isHigher(vote, change.tip);
-  if (!isLie) return fail("NOT_PROVEN", "the view change does not contradict the vote");
+  if (!isContradiction) return fail("NOT_PROVEN", "the view change does not contradict the vote");
   if (!isSigned(vote, config, verifier) || !isChangeSigned(change, config, verifier))
     return fail("NOT_PROVEN", "the writer did not sign both");
   const { author, view } = change;

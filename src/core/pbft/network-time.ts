@@ -1,6 +1,6 @@
 import { type Author, assert } from "../base/index.ts";
 
-/** An interval within the range of the honest clocks, whatever f liars claim; milliseconds. */
+/** An interval within the range of the honest clocks, whatever f Byzantine writers claim; milliseconds. */
 export interface TimeRange {
   readonly low: number;
   readonly high: number;
@@ -13,18 +13,18 @@ export interface TimeRange {
 export class NetworkTime {
   readonly #f: number;
   /**
-   * How far each writer's clock was ahead of this host's when it was last heard, milliseconds. Bound: one per writer; a
+   * How far each writer's clock was ahead of this host's in its last message, milliseconds. Bound: one per writer; a
    * lost link removes it.
    */
   readonly #offsets = new Map<Author, number>();
 
   constructor(f: number) {
-    assert(f >= 0, "the number of liars is not negative");
+    assert(f >= 0, "f is not negative");
     this.#f = f;
   }
 
-  hear(author: Author, theirMs: number, nowMs: number): void {
-    this.#offsets.set(author, theirMs - nowMs);
+  hear(author: Author, peerMs: number, nowMs: number): void {
+    this.#offsets.set(author, peerMs - nowMs);
   }
 
   forget(author: Author): void {
@@ -33,11 +33,11 @@ export class NetworkTime {
 
   read(nowMs: number): TimeRange {
     const offsets = [0, ...this.#offsets.values()].sort((a, b) => a - b);
-    const middle = offsets[(offsets.length - 1) >> 1] ?? 0;
+    const median = offsets[(offsets.length - 1) >> 1] ?? 0;
     // With so few writers no batch is accepted anyway.
     const isEnough = offsets.length > 2 * this.#f;
-    const low = isEnough ? (offsets[this.#f] ?? middle) : middle;
-    const high = isEnough ? (offsets[offsets.length - 1 - this.#f] ?? middle) : middle;
+    const low = isEnough ? (offsets[this.#f] ?? median) : median;
+    const high = isEnough ? (offsets[offsets.length - 1 - this.#f] ?? median) : median;
     assert(low <= high, "the interval is not reversed");
     return { low: Math.max(0, nowMs + low), high: Math.max(0, nowMs + high) };
   }

@@ -46,27 +46,29 @@ import type { Vote } from "./vote.ts";
 type MessageFault = { readonly code: string; readonly detail?: string } | undefined;
 type MessageOf<T extends PbftMessage["type"]> = Extract<PbftMessage, { type: T }>;
 
-const faultOf = (result: Result<unknown>): MessageFault => (result.ok ? undefined : result.error);
+const toFault = (result: Result<unknown>): MessageFault => (result.ok ? undefined : result.error);
 
-/** Rate limit of nudges, by sender: each costs its receiver an answer. */
-const nudges = { everyMs: 1000, atOnce: 8 };
+/** Rate limit of nudges, by sender: each costs its receiver a response. */
+const nudgeRate = { everyMs: 1000, atOnce: 8 };
 
-/** Least time that peers have to deliver something unasked, and time until another peer is asked, milliseconds. */
-const asking = { graceMs: 50, againMs: 250 };
+/** Time that peers have to deliver data before it is requested, and time until another peer is tried, milliseconds. */
+const fetchTiming = { graceMs: 50, retryMs: 250 };
 
-/** A writer's part in the order: exchanges messages, requests what is missing, and leaves views that fail. */
+/**
+ * One writer's instance of PBFT: exchanges messages, requests missing data, and starts a view change when a view fails.
+ */
 export class PbftParticipant implements Consensus {
   readonly #config: PbftConfig;
-  readonly #parts: ParticipantParts;
+  readonly #deps: ParticipantParts;
   readonly #agreement: Agreement;
   readonly #clock = new MonotonicClock();
   readonly #time: NetworkTime;
   readonly #recovery: CrashRecovery;
-  readonly #greetings: FirstGreetings;
+  readonly #handshakes: FirstGreetings;
   readonly #timer: ViewTimer;
-  readonly #missing: MissingRecords<RecordName>;
+  readonly #synchroniser: MissingRecords<RecordName>;
   readonly #stateTransfer: StateTransfer;
-  readonly #nudges = new Allowance<Author>(nudges);
+  readonly #nudgeLimiter = new Allowance<Author>(nudgeRate);
   /**
    * Linked peer → last batch that it reports as accepted; `undefined` before its hello. Bound: one per writer; a lost
    * or refused link removes it.
@@ -75,28 +77,28 @@ export class PbftParticipant implements Consensus {
   #hasLeft: boolean;
   #step = new StepBuilder<ConsensusRecord, ConsensusEffect>();
 
-  constructor(config: PbftConfig, parts: ParticipantParts) {
+  constructor(config: PbftConfig, deps: ParticipantParts) {
     this.#config = config;
-    this.#parts = parts;
-    this.#hasLeft = parts.hasLeft;
-    this.#recovery = new CrashRecovery(config, !parts.maySign);
-    this.#greetings = new FirstGreetings(config.keys.length, config.quorum);
-    this.#timer = new ViewTimer(config, parts.pacing);
+    this.#deps = deps;
+    this.#hasLeft = deps.hasLeft;
+    this.#recovery = new CrashRecovery(config, !deps.maySign);
+    this.#handshakes = new FirstGreetings(config.keys.length, config.quorum);
+    this.#timer = new ViewTimer(config, deps.pacing);
     this.#time = new NetworkTime(config.f);
-    const random = new Prng(parts.seed);
-    const { graceMs, againMs } = asking;
-    this.#missing = new MissingRecords(random, recordKey, {
-      graceMs: () => Math.max(graceMs, parts.onItsWayMs?.() ?? 0),
-      // A view waits for what is missing, and nothing else would bring it.
-      retryMs: { first: againMs, longest: againMs },
+    const random = new Prng(deps.seed);
+    const { graceMs, retryMs } = fetchTiming;
+    this.#synchroniser = new MissingRecords(random, recordKey, {
+      graceMs: () => Math.max(graceMs, deps.onItsWayMs?.() ?? 0),
+      // A view waits for missing records, and nothing else would deliver them, so there is no backoff.
+      retryMs: { first: retryMs, longest: retryMs },
     });
     // A peer votes to commit before it has accepted the batch, so an honest one may have nothing to send yet.
-    const pace = { timeoutMs: graceMs, answerMs: againMs, isForgiving: true };
-    this.#stateTransfer = new StateTransfer(random, pace);
-    const { author: self, sign, verifier, records, guard } = parts;
-    const of = { config, self, sign, verifier, records, guard };
-    this.#agreement = new Agreement({ ...of, mayVote: false }, this.#saying());
-    if (parts.hasLeft) this.#agreement.leaveGroup();
+    const policy = { timeoutMs: graceMs, answerMs: retryMs, isForgiving: true };
+    this.#stateTransfer = new StateTransfer(random, policy);
+    const { author: self, sign, verifier, records, guard } = deps;
+    const agreementDeps = { config, self, sign, verifier, records, guard };
+    this.#agreement = new Agreement({ ...agreementDeps, mayVote: false }, this.#createOutput());
+    if (deps.hasLeft) this.#agreement.leaveGroup();
   }
 
   get progress(): Consensus["progress"] {
@@ -104,8 +106,8 @@ export class PbftParticipant implements Consensus {
     const isWanted =
       this.#agreement.requests.oldest !== undefined || this.#agreement.requests.bytes > 0;
     // If votes go to the primary, only the primary sees who votes.
-    const isSeeing = this.#config.votes === "to-everybody";
-    return { round: isSeeing ? index : 0, lastCommit: index, isWanted };
+    const seesVotes = this.#config.votes === "to-everybody";
+    return { round: seesVotes ? index : 0, lastCommit: index, isWanted };
   }
 
   get isCurrent(): boolean {
@@ -116,20 +118,26 @@ export class PbftParticipant implements Consensus {
     return this.#agreement.chain.accepted.index;
   }
 
-  recent({ place, digest }: RecordName): Uint8Array | undefined {
+  recent({ place: index, digest }: RecordName): Uint8Array | undefined {
     const { chain } = this.#agreement;
     const batch = chain.batch(digest as Digest);
     if (batch !== undefined && batch.wire.length > 0) return proposedRecord(batch).bytes;
     const request = chain.request(digest as Digest);
-    return request && requestRecord(request, place).bytes;
+    return request && requestRecord(request, index).bytes;
   }
 
   get vitals(): ConsensusVitals {
-    const told = [...this.#peers.values()].map((accepted) => accepted ?? 0).sort((a, b) => b - a);
+    const reported = [...this.#peers.values()]
+      .map((accepted) => accepted ?? 0)
+      .sort((a, b) => b - a);
     const returning = this.#recovery.isOpen ? this.#recovery.progress : undefined;
-    // A host that has not met the others yet takes requests, and votes in a moment.
+    // A host that still waits for handshakes accepts submissions, and will vote in a moment.
     const isSigning = !this.#recovery.isOpen && !this.#hasLeft;
-    return vitalsOf(this.#agreement, { quorumCommit: told[this.#config.f], returning, isSigning });
+    return vitalsOf(this.#agreement, {
+      quorumCommit: reported[this.#config.f],
+      returning,
+      isSigning,
+    });
   }
 
   isMessage(frame: Uint8Array): boolean {
@@ -141,7 +149,7 @@ export class PbftParticipant implements Consensus {
   step(input: ConsensusInput, nowMs: number): ConsensusStep {
     this.#step = new StepBuilder();
     this.#clock.read(nowMs);
-    this.#take(input, nowMs);
+    this.#dispatch(input, nowMs);
     this.#advance(nowMs);
     this.#assertInvariants();
     return this.#step;
@@ -149,10 +157,10 @@ export class PbftParticipant implements Consensus {
 
   look(nowMs: number): ConsensusStep {
     this.#step = new StepBuilder();
-    const paceMs = this.#clock.read(nowMs);
-    this.#resumeVoting(paceMs);
-    this.#ask(paceMs);
-    this.#watch(paceMs);
+    const monotonicMs = this.#clock.read(nowMs);
+    this.#resumeVoting(monotonicMs);
+    this.#sendRequests(monotonicMs);
+    this.#checkProgress(monotonicMs);
     this.#advance(nowMs);
     this.#assertInvariants();
     return this.#step;
@@ -160,9 +168,12 @@ export class PbftParticipant implements Consensus {
 
   #assertInvariants(): void {
     const { mayVote, forgotten } = this.#agreement;
-    const { isOpen } = this.#recovery;
-    assert(!mayVote || !(isOpen || this.#hasLeft), "a host that left or forgot votes casts none");
-    assert(forgotten === undefined || isOpen, "only a recovering host has forgotten votes");
+    const { isOpen: isRecovering } = this.#recovery;
+    assert(
+      !mayVote || !(isRecovering || this.#hasLeft),
+      "a host that left or forgot votes casts none",
+    );
+    assert(forgotten === undefined || isRecovering, "only a recovering host has forgotten votes");
     assert(forgotten === undefined || !this.#hasLeft, "a host that left recovers no votes");
     assert(this.#peers.size < this.#config.keys.length, "a host has links to other writers only");
   }
@@ -174,12 +185,12 @@ export class PbftParticipant implements Consensus {
     this.#agreement.advance({ nowMs: this.#clock.latestMs, time, slackMs });
   }
 
-  #take(input: ConsensusInput, nowMs: number): void {
+  #dispatch(input: ConsensusInput, nowMs: number): void {
     switch (input.type) {
       case "peer-up":
         this.#peers.set(input.peer, undefined);
         this.#stateTransfer.forget(input.peer);
-        return this.#greet(input.peer);
+        return this.#sendHello(input.peer);
       case "peer-down":
       case "peer-refused":
         this.#time.forget(input.peer);
@@ -207,29 +218,29 @@ export class PbftParticipant implements Consensus {
     }
   }
 
-  // ── what the agreement asks for ──
+  // ── output of the agreement ──
 
-  #saying(): AgreementOutput {
+  #createOutput(): AgreementOutput {
     return sayThrough({
       isCollected: this.#config.votes === "to-the-primary",
       step: () => this.#step,
       tell: (message) => this.#broadcast(message),
       toPrimary: (message) => this.#toPrimary(message),
       send: (to, message) => this.#send(to, message),
-      aside: () => this.#aside,
+      aside: () => this.#status,
       progressed: () => this.#timer.progressed(),
     });
   }
 
   #toPrimary(message: PbftMessage): void {
     const { primary } = this.#agreement;
-    if (primary !== this.#parts.author) this.#send(primary, message);
+    if (primary !== this.#deps.author) this.#send(primary, message);
   }
-  get #by(): VerifyContext {
-    const { verifier } = this.#parts;
+  get #verifyContext(): VerifyContext {
+    const { verifier } = this.#deps;
     return { config: this.#config, verifier, nowMs: this.#clock.latestMs };
   }
-  get #aside(): Aside {
+  get #status(): Aside {
     const { index } = this.#agreement.chain.accepted;
     return {
       accepted: index,
@@ -247,15 +258,15 @@ export class PbftParticipant implements Consensus {
 
   // ── peers ──
 
-  #greet(peer: Author): void {
-    assert(peer !== this.#parts.author, "a host has no link to itself");
+  #sendHello(peer: Author): void {
+    assert(peer !== this.#deps.author, "a host has no link to itself");
     const { group, epoch } = this.#config;
-    this.#send(peer, helloTo(peer, this.#agreement, { group, epoch, ...this.#aside }));
+    this.#send(peer, helloTo(peer, this.#agreement, { group, epoch, ...this.#status }));
   }
 
   #resendTo(peer: Author): void {
     if (this.#hasLeft) return;
-    for (const message of missedBy(this.#agreement, this.#aside)) this.#send(peer, message);
+    for (const message of missedBy(this.#agreement, this.#status)) this.#send(peer, message);
     this.#sendNewest(peer);
   }
 
@@ -270,15 +281,15 @@ export class PbftParticipant implements Consensus {
     if (!this.#peers.has(peer)) return;
     const message = decodePbftMessage(frame);
     if (!message.ok) return this.#fault(peer, message.error);
-    const isGreeted = this.#peers.get(peer) !== undefined;
-    if (!isGreeted && message.value.type !== "hello")
+    const hasHandshake = this.#peers.get(peer) !== undefined;
+    if (!hasHandshake && message.value.type !== "hello")
       return this.#fault(peer, { code: "NO_HELLO" });
     this.#step.effects.push({ type: "heard", peer });
     if ("clockMs" in message.value) {
       this.#peers.set(peer, message.value.accepted);
       this.#time.hear(peer, message.value.clockMs, nowMs);
     }
-    const fault = this.#hear(peer, message.value, isGreeted);
+    const fault = this.#onMessage(peer, message.value, hasHandshake);
     if (fault !== undefined) this.#fault(peer, fault);
   }
 
@@ -286,25 +297,25 @@ export class PbftParticipant implements Consensus {
     this.#step.effects.push({ type: "fault", peer, code, detail });
   }
 
-  #hear(peer: Author, message: PbftMessage, isGreeted: boolean): MessageFault {
+  #onMessage(peer: Author, message: PbftMessage, hasHandshake: boolean): MessageFault {
     const agreement = this.#agreement;
     switch (message.type) {
       case "hello":
-        return isGreeted ? { code: "SECOND_HELLO" } : this.#onHello(peer, message);
+        return hasHandshake ? { code: "SECOND_HELLO" } : this.#onHello(peer, message);
       case "request":
       case "propose":
       case "certificate":
       case "opening":
       case "records":
-        return faultOf(takeData(agreement, message, { ...this.#by, from: peer }));
+        return toFault(takeData(agreement, message, { ...this.#verifyContext, from: peer }));
       case "vote":
         return this.#onVote(peer, message);
       case "view-change": {
         const { change, certificate } = message;
-        const leaving = agreement.onLeaving({ ...change, certificate });
-        // It may leave because it missed the last certificate.
-        if (leaving.ok) this.#sendNewest(peer);
-        return faultOf(leaving);
+        const result = agreement.onLeaving({ ...change, certificate });
+        // The peer may have started the view change because it missed the last certificate.
+        if (result.ok) this.#sendNewest(peer);
+        return toFault(result);
       }
       case "fetch":
         this.#step.effects.push({ type: "serve-records", peer, names: message.names });
@@ -322,7 +333,7 @@ export class PbftParticipant implements Consensus {
   }
 
   #onVote(peer: Author, { vote }: MessageOf<"vote">): MessageFault {
-    const fault = faultOf(this.#agreement.onVote(vote));
+    const fault = toFault(this.#agreement.onVote(vote));
     if (fault === undefined && vote.author === peer && this.#agreement.votes.ballots.of(peer, vote))
       this.#step.effects.push({ type: "took-part", author: peer, round: vote.index });
     return fault;
@@ -335,30 +346,30 @@ export class PbftParticipant implements Consensus {
       this.#peers.set(peer, undefined);
       return void this.#step.effects.push({ type: "disconnect", peer, code });
     }
-    const mine = ownVoteIn(hello, this.#parts.author, this.#by);
-    if (mine !== undefined) this.#checkMemory(mine);
-    const tip = provenTip(hello.tip, hello.certificate, this.#by);
+    const ownVote = ownVoteIn(hello, this.#deps.author, this.#verifyContext);
+    if (ownVote !== undefined) this.#detectAmnesia(ownVote);
+    const tip = provenTip(hello.tip, hello.certificate, this.#verifyContext);
     if (tip.ok) {
-      this.#recovery.claim(peer, { view: hello.view, proven: tip.value, mine });
+      this.#recovery.claim(peer, { view: hello.view, proven: tip.value, mine: ownVote });
       this.#agreement.learn(tip.value);
     }
-    this.#greetings.hear(peer);
+    this.#handshakes.hear(peer);
     this.#step.effects.push({ type: "greeted", peer });
     this.#resendTo(peer);
     return undefined;
   }
 
   /** Stops voting if a peer has a vote of this host that it does not remember: then its disk is an older copy. */
-  #checkMemory(vote: Vote): void {
+  #detectAmnesia(vote: Vote): void {
     if (this.#recovery.isOpen || this.#agreement.knows(vote)) return;
     this.#recovery.reopen();
     this.#agreement.mayVote = false;
   }
 
   #onRange(peer: Author, { range }: MessageOf<"range">): MessageFault {
-    const taken = takeRange(this.#agreement, range, this.#by);
-    if (!taken.ok) return taken.error;
-    if (!taken.value) return undefined;
+    const received = takeRange(this.#agreement, range, this.#verifyContext);
+    if (!received.ok) return received.error;
+    if (!received.value) return undefined;
     this.#stateTransfer.answered(peer, this.#agreement.chain.accepted.index);
     // While it lagged, this host ignored messages about later batches: peers send them again.
     if ((this.#peers.get(peer) ?? 0) <= this.#agreement.chain.accepted.index)
@@ -367,10 +378,10 @@ export class PbftParticipant implements Consensus {
   }
 
   #onNudge(peer: Author, until: number): undefined {
-    if (!this.#nudges.take(peer, this.#clock.latestMs))
+    if (!this.#nudgeLimiter.take(peer, this.#clock.latestMs))
       return void this.#step.effects.push({ type: "dropped", code: "TOO_OFTEN", peer });
-    const most = this.#agreement.chain.accepted.index + votedAheadMax;
-    this.#agreement.wantedUntil = Math.max(this.#agreement.wantedUntil, Math.min(until, most));
+    const max = this.#agreement.chain.accepted.index + votedAheadMax;
+    this.#agreement.wantedUntil = Math.max(this.#agreement.wantedUntil, Math.min(until, max));
     this.#resendTo(peer);
     return undefined;
   }
@@ -378,40 +389,41 @@ export class PbftParticipant implements Consensus {
   // ── missing data and late primaries ──
 
   /**
-   * Lets a host vote once it has met the others, which may know votes that an older copy of its disk lacks. One that
-   * forgot votes must wait until the order is beyond all of them.
+   * Lets a host vote once it has the handshakes of its peers, which may know votes that an older copy of its disk
+   * lacks. A host that forgot votes must wait until the order is beyond all of them.
    */
-  #resumeVoting(paceMs: number): void {
+  #resumeVoting(monotonicMs: number): void {
     const agreement = this.#agreement;
     if (agreement.mayVote || this.#hasLeft) return;
-    const hasMet = this.#greetings.isOver(paceMs);
-    this.#wake(this.#greetings.wakeAtMs);
+    const hasHandshakes = this.#handshakes.isOver(monotonicMs);
+    this.#wake(this.#handshakes.wakeAtMs);
     const { view, isActive, chain } = agreement;
-    const at = { view: isActive ? view : 0, index: chain.accepted.index };
-    const isBack = this.#recovery.isBack(at);
+    const position = { view: isActive ? view : 0, index: chain.accepted.index };
+    const isRecovered = this.#recovery.isBack(position);
     agreement.forgotten = this.#recovery.isOpen ? this.#recovery.floor : undefined;
-    if (hasMet && isBack) agreement.vote();
+    if (hasHandshakes && isRecovered) agreement.vote();
   }
 
-  #ask(paceMs: number): void {
+  #sendRequests(monotonicMs: number): void {
     const { chain, missing, votes } = this.#agreement;
     const reachable = new Set<Author>();
-    for (const [peer, at] of this.#peers) {
-      if (at === undefined) continue;
+    for (const [peer, accepted] of this.#peers) {
+      if (accepted === undefined) continue;
       reachable.add(peer);
-      // After its commit vote a peer soon accepts the batch, but in a quiet network it sends no message that says so.
-      this.#stateTransfer.hint(peer, Math.max(at, votes.ballots.committed(peer)));
+      // After its commit vote a peer soon accepts the batch, but in an idle network it sends no message to report that.
+      this.#stateTransfer.hint(peer, Math.max(accepted, votes.ballots.committed(peer)));
     }
     if (reachable.size === 0) return;
-    for (const { peer, names } of this.#missing.requests(missing, reachable, paceMs))
+    for (const { peer, names } of this.#synchroniser.requests(missing, reachable, monotonicMs))
       this.#send(peer, { type: "fetch", names });
     const after = chain.accepted.index;
-    const ahead = this.#stateTransfer.next(
+    const source = this.#stateTransfer.next(
       { lastIndex: after, endorsedIndex: 0, reachable },
-      paceMs,
+      monotonicMs,
     );
-    if (ahead !== undefined) this.#send(ahead, { type: "sync", after });
-    for (const part of [this.#missing, this.#stateTransfer]) this.#wake(part.wakeAtMs(paceMs));
+    if (source !== undefined) this.#send(source, { type: "sync", after });
+    for (const component of [this.#synchroniser, this.#stateTransfer])
+      this.#wake(component.wakeAtMs(monotonicMs));
   }
 
   #wake(atMs: number | undefined): void {
@@ -419,33 +431,35 @@ export class PbftParticipant implements Consensus {
       this.#step.effects.push({ type: "wake", atMs: this.#clock.toCaller(atMs) });
   }
 
-  /** Leaves the view if the primary does not order what waits. */
-  #watch(paceMs: number): void {
-    if (this.#agreement.mayLeave) this.#measure(paceMs);
-    const { floor, isOpen } = this.#recovery;
-    if (!isOpen || floor === undefined) return;
-    if (this.#nudges.take(this.#parts.author, paceMs))
+  /**
+   * Starts a view change if the primary does not order the pending requests. During recovery, also nudges the peers.
+   */
+  #checkProgress(monotonicMs: number): void {
+    if (this.#agreement.mayLeave) this.#checkViewTimer(monotonicMs);
+    const { floor, isOpen: isRecovering } = this.#recovery;
+    if (!isRecovering || floor === undefined) return;
+    if (this.#nudgeLimiter.take(this.#deps.author, monotonicMs))
       this.#broadcast({ type: "nudge", until: floor.index });
-    // In a quiet network nothing else would bring this host back to repeat it.
-    this.#wake(paceMs + nudges.everyMs);
+    // In an idle network nothing else would wake this host to repeat the nudge.
+    this.#wake(monotonicMs + nudgeRate.everyMs);
   }
 
-  /** Measures how long the primary takes. A host that may not leave would only double its time-outs. */
-  #measure(paceMs: number): void {
-    const reachable = new Set(this.#peers.keys()).add(this.#parts.author);
-    const at = { reachable, paceMs };
-    const { view, wakeAtMs, isHalfOver } = this.#timer.look(this.#agreement, at);
-    if (isHalfOver) this.#remind();
+  /** Measures how long the primary takes. A host that may not change views would only double its timeouts. */
+  #checkViewTimer(monotonicMs: number): void {
+    const reachable = new Set(this.#peers.keys()).add(this.#deps.author);
+    const context = { reachable, paceMs: monotonicMs };
+    const { view, wakeAtMs, isHalfOver } = this.#timer.look(this.#agreement, context);
+    if (isHalfOver) this.#retransmit();
     if (view !== undefined) this.#agreement.leave(view);
     this.#wake(wakeAtMs);
   }
 
   /** Before the view times out, resends the oldest request to the primary and, with a collector, its votes to all. */
-  #remind(): void {
+  #retransmit(): void {
     const { requests, ownVotes } = this.#agreement;
     const wire = requests.oldest?.request.wire;
     if (wire !== undefined) this.#toPrimary({ type: "request", wire });
     if (this.#config.votes === "to-the-primary")
-      for (const vote of ownVotes) this.#broadcast({ type: "vote", vote, ...this.#aside });
+      for (const vote of ownVotes) this.#broadcast({ type: "vote", vote, ...this.#status });
   }
 }

@@ -27,15 +27,15 @@ import { type PbftRecord, readPbftRecord } from "./records.ts";
  * Practical Byzantine fault tolerance (Castro and Liskov, OSDI '99): a primary proposes, and every writer broadcasts
  * its votes.
  */
-export const pbft: Algorithm = votingWith("to-everybody", misbehavioursOf, protocolOf);
+export const pbft: Algorithm = votingWith("to-everybody", misbehavioursOf, createProtocol);
 
 /**
  * PBFT with the primary as collector of votes: the number of messages grows with n instead of n², and a decision takes
  * two message delays more.
  */
-export const collector: Algorithm = votingWith("to-the-primary", misbehavioursOf, protocolOf);
+export const collector: Algorithm = votingWith("to-the-primary", misbehavioursOf, createProtocol);
 
-function protocolOf(configured: Configured, config: PbftConfig): Protocol {
+function createProtocol(configured: Configured, config: PbftConfig): Protocol {
   return new PbftProtocol(configured, config) as unknown as Protocol;
 }
 
@@ -53,9 +53,9 @@ class PbftProtocol implements Protocol<BatchChain, PbftMisbehaviour> {
     return this.config.genesisDigest;
   }
 
-  participant(parts: ParticipantParts): Consensus {
-    assert(parts.author < this.config.keys.length, "only writers take part");
-    return new PbftParticipant(this.config, parts);
+  participant(deps: ParticipantParts): Consensus {
+    assert(deps.author < this.config.keys.length, "only writers take part");
+    return new PbftParticipant(this.config, deps);
   }
 
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord> {
@@ -71,8 +71,8 @@ class PbftProtocol implements Protocol<BatchChain, PbftMisbehaviour> {
   }
 
   /**
-   * Whether the log has a vote of this host, or an accepted batch, as far as the guard reaches. If not, it lost records
-   * of what the host signed. A proposal alone does not say for what the host voted.
+   * Whether the log has a vote of this host, or an accepted batch, as far as the guard (the last-signed record)
+   * reaches. If not, it lost records of what the host signed. A proposal alone does not show what the host voted for.
    */
   isVouchedFor(
     records: readonly LogRecord[],
@@ -106,9 +106,9 @@ class PbftProtocol implements Protocol<BatchChain, PbftMisbehaviour> {
   verifyRange(
     range: BatchChain,
     after: BatchPoint,
-    by: { readonly verifier: Verifier; readonly until?: BatchPoint },
+    options: { readonly verifier: Verifier; readonly until?: BatchPoint },
   ): ReturnType<Protocol["verifyRange"]> {
-    const verified = verifyChain(range, after, { config: this.config, ...by });
+    const verified = verifyChain(range, after, { config: this.config, ...options });
     if (!verified.ok) return verified;
     const { batches, certificate } = verified.value;
     const last = batches.at(-1)?.batch.index ?? after.index;

@@ -14,7 +14,7 @@ import {
 
 /**
  * Consecutive accepted batches, and the commit certificate of the last one. The first ones carry their requests, as
- * many as an answer holds. The others carry none and only link them to the certified batch.
+ * many as a response holds. The others carry none and only link them to the certified batch.
  */
 export interface BatchChain {
   readonly batches: readonly {
@@ -33,7 +33,7 @@ export function chainValue({ batches, certificate }: BatchChain): Value {
 
 const partWire = bytes(limits.payloadBytesMax + 512);
 
-/** Reads a chain from any source without verifying it. */
+/** Reads an untrusted chain without verifying it. */
 export const chainShape: Shape<BatchChain> = (value, what) => {
   const [batches, certificate] = fields(2)(value, what);
   return {
@@ -49,14 +49,14 @@ export const chainShape: Shape<BatchChain> = (value, what) => {
   };
 };
 
-type WholeBatch = CertifiedBatch & {
+type CompleteBatch = CertifiedBatch & {
   readonly proposal: Batch;
   readonly requests: readonly Request[];
 };
 
 /** Batches that a quorum accepted, and the proof. */
 export interface VerifiedChain {
-  readonly batches: readonly WholeBatch[];
+  readonly batches: readonly CompleteBatch[];
   /** `undefined` if the caller knew already that the last batch is certified. */
   readonly certificate: VoteCertificate | undefined;
 }
@@ -70,30 +70,35 @@ export interface VerifiedChain {
 export function verifyChain(
   { batches, certificate }: BatchChain,
   after: BatchPoint,
-  by: { readonly config: PbftConfig; readonly verifier: Verifier; readonly until?: BatchPoint },
+  context: {
+    readonly config: PbftConfig;
+    readonly verifier: Verifier;
+    readonly until?: BatchPoint;
+  },
 ): Result<VerifiedChain> {
-  const linked = linkedAfter(batches, after, by.until);
+  const linked = linkedAfter(batches, after, context.until);
   if (!linked.ok) return linked;
   const last = linked.value.at(-1)?.batch;
   if (last === undefined) return ok({ batches: [], certificate: undefined });
-  const isKnown = last.index === by.until?.index && last.digest === by.until.digest;
-  const endorsed = isKnown ? ok(undefined) : isEndorsed(certificate, last, by);
+  const isKnown = last.index === context.until?.index && last.digest === context.until.digest;
+  const endorsed = isKnown ? ok(undefined) : verifyEndorsement(certificate, last, context);
   if (!endorsed.ok) return endorsed;
-  const whole: WholeBatch[] = [];
+  const complete: CompleteBatch[] = [];
   for (const { batch, parts } of linked.value) {
     if (parts === undefined) break;
-    const requests = requestsOf(batch, parts);
+    const requests = readRequests(batch, parts);
     if (!requests.ok) return requests;
-    whole.push(wholeOf(batch, requests.value));
+    complete.push(completeBatch(batch, requests.value));
   }
-  if (whole.length === 0) return fail("EMPTY_RANGE", "no batch in the answer has its requests");
-  assert(whole[0]?.proposal.prev === after.digest, "verified batches continue the known order");
-  assert(whole[0]?.proposal.index === after.index + 1, "verified batches are next in order");
-  return ok({ batches: whole, certificate: isKnown ? undefined : certificate });
+  if (complete.length === 0)
+    return fail("EMPTY_RANGE", "no batch in the response has its requests");
+  assert(complete[0]?.proposal.prev === after.digest, "verified batches continue the known order");
+  assert(complete[0]?.proposal.index === after.index + 1, "verified batches are next in order");
+  return ok({ batches: complete, certificate: isKnown ? undefined : certificate });
 }
 
-function wholeOf(proposal: Batch, requests: readonly Request[]): WholeBatch {
-  assert(requests.length === proposal.requests.length, "a whole batch has all its requests");
+function completeBatch(proposal: Batch, requests: readonly Request[]): CompleteBatch {
+  assert(requests.length === proposal.requests.length, "a complete batch has all its requests");
   const parts = requests.map((request) => requestRecord(request, proposal.index));
   const records = [...parts, acceptedRecord(proposal)];
   return { batch: acceptedBatch(proposal, requests), records, proposal, requests };
@@ -126,21 +131,21 @@ function linkedAfter(
   return ok(linked);
 }
 
-function isEndorsed(
+function verifyEndorsement(
   certificate: VoteCertificate | undefined,
   last: BatchPoint,
   { config, verifier }: { readonly config: PbftConfig; readonly verifier: Verifier },
 ): Result<undefined> {
-  const isOfLast =
+  const coversLast =
     certificate?.phase === "commit" &&
     certificate.index === last.index &&
     certificate.digest === last.digest;
-  if (!isOfLast) return fail("NO_QUORUM", `no votes for batch ${last.index}`);
+  if (!coversLast) return fail("NO_QUORUM", `no votes for batch ${last.index}`);
   return verifyCertificate(certificate, config, verifier);
 }
 
 /** Reads the requests that a batch names, in its order. Faults: WRONG_REQUEST, MALFORMED_*. */
-function requestsOf(batch: Batch, parts: readonly Uint8Array[]): Result<readonly Request[]> {
+function readRequests(batch: Batch, parts: readonly Uint8Array[]): Result<readonly Request[]> {
   const requests: Request[] = [];
   if (parts.length !== batch.requests.length)
     return fail("WRONG_REQUEST", `batch ${batch.index} lacks requests`);

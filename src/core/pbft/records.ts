@@ -23,15 +23,15 @@ import {
   voteValue,
 } from "./vote.ts";
 
-/** Types of the records in the log. The numbers never change. */
+/** Types of the records in the write-ahead log. The numbers never change. */
 const types = { request: 1, accepted: 2, proposed: 3, standing: 4 } as const;
 
-/** State of a host that is durable before any peer hears of it. */
+/** A host's view, tip and votes. They are durable before any peer learns of them. */
 export interface Standing {
   readonly view: number;
-  /** False while it waits for its view to open. */
+  /** False during a view change, until the new view starts. */
   readonly isActive: boolean;
-  /** Proves the base of its view; `undefined` in the first view, and until the view opens. */
+  /** Proves the base of its view; `undefined` in the first view, and during a view change. */
   readonly opening: Opening | undefined;
   readonly tip: Tip;
   /** Its own votes in this view for batches in flight. */
@@ -45,35 +45,35 @@ export type PbftRecord = LogRecord & { readonly name: RecordName } & (
     | { readonly kind: "standing"; readonly standing: Standing }
   );
 
-/** The record of a request. `place` is the index of the batch that names it: both leave the log together. */
-export function requestRecord(request: Request, place: number): PbftRecord {
-  const bytes = encode([place, request.wire]);
+/** The record of a request. `batchIndex` is that of the batch that names it: both leave the log together. */
+export function requestRecord(request: Request, batchIndex: number): PbftRecord {
+  const bytes = encode([batchIndex, request.wire]);
   assert(bytes.length <= limits.payloadBytesMax + 512, "peers accept a record of this size");
-  const name = { place, digest: request.digest };
+  const name = { place: batchIndex, digest: request.digest };
   return { type: types.request, bytes, name, kind: "request", request };
 }
 
-const placedShape: Shape<readonly [number, Uint8Array]> = (value, what) => {
-  const [place, wire] = fields(2)(value, what);
-  return [natural()(place, `${what}.place`), requestWire(wire, `${what}.wire`)];
+const requestRecordShape: Shape<readonly [number, Uint8Array]> = (value, what) => {
+  const [batchIndex, wire] = fields(2)(value, what);
+  return [natural()(batchIndex, `${what}.place`), requestWire(wire, `${what}.wire`)];
 };
 
 /** Reads the bytes of {@link requestRecord} without verifying the signature. Faults: MALFORMED_*, NOT_CANONICAL. */
-function readPlaced(bytes: Uint8Array): Result<PbftRecord> {
-  const placed = read(bytes, placedShape, "request");
-  if (!placed.ok) return placed;
-  const [place, wire] = placed.value;
+function readRequestRecord(bytes: Uint8Array): Result<PbftRecord> {
+  const decoded = read(bytes, requestRecordShape, "request");
+  if (!decoded.ok) return decoded;
+  const [batchIndex, wire] = decoded.value;
   const request = readRequest(wire);
-  return request.ok ? ok(requestRecord(request.value, place)) : request;
+  return request.ok ? ok(requestRecord(request.value, batchIndex)) : request;
 }
 
-/** Reads a logged request or batch from any source. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads an untrusted log record that holds a request or a batch. Faults: MALFORMED_*, NOT_CANONICAL. */
 export function readPart(bytes: Uint8Array): Result<Request | Batch> {
   // An array of two is a request, one of five a batch.
   if (bytes[0] !== 0x82) return readBatch(bytes);
-  const placed = readPlaced(bytes);
-  if (!placed.ok) return placed;
-  const { value } = placed;
+  const decoded = readRequestRecord(bytes);
+  if (!decoded.ok) return decoded;
+  const { value } = decoded;
   return value.kind === "request" ? ok(value.request) : readBatch(bytes);
 }
 
@@ -81,7 +81,7 @@ export function acceptedRecord(batch: Batch): PbftRecord {
   assert(batch.wire.length > 0, "the genesis batch is not logged");
   const { index, digest, wire: bytes } = batch;
   assert(bytes.length <= limits.headerBytesMax, "readers accept a batch of this size");
-  const parts = batch.requests.map((one) => ({ place: index, digest: one.digest }));
+  const parts = batch.requests.map((request) => ({ place: index, digest: request.digest }));
   const name = { place: index, digest };
   return {
     type: types.accepted,
@@ -106,37 +106,37 @@ export function proposedRecord(batch: Batch): PbftRecord {
   };
 }
 
-export function standingRecord(standing: Standing, place: number): PbftRecord {
-  const { view, isActive, opening, tip, votes } = standing;
+export function standingRecord(state: Standing, batchIndex: number): PbftRecord {
+  const { view, isActive, opening: newView, tip, votes } = state;
   assert(votes.length <= ownVotesMax, "a host reads its own records after a restart");
   const bytes = encode([
-    place,
+    batchIndex,
     view,
     isActive ? 1 : 0,
-    opening === undefined ? null : openingValue(opening),
+    newView === undefined ? null : openingValue(newView),
     [tip.view, tip.index, fromHex(tip.digest)],
     tip.certificate === undefined ? null : certificateValue(tip.certificate),
     votes.map(voteValue),
   ]);
-  const name = { place, digest: sha256(bytes) };
-  return { type: types.standing, bytes, name, kind: "standing", standing };
+  const name = { place: batchIndex, digest: sha256(bytes) };
+  return { type: types.standing, bytes, name, kind: "standing", standing: state };
 }
 
 /** Votes of both phases for every batch that is near: four windows. */
 const ownVotesMax = 2 * 4 * window;
 
-const standingShape: Shape<{ readonly standing: Standing; readonly place: number }> = (
+const viewStateShape: Shape<{ readonly standing: Standing; readonly place: number }> = (
   value,
   what,
 ) => {
-  const [place, view, isActive, opening, tip, certificate, votes] = fields(7)(value, what);
+  const [batchIndex, view, isActive, newView, tip, certificate, votes] = fields(7)(value, what);
   const [tipView, index, batch] = fields(3)(tip, `${what}.tip`);
   return {
-    place: natural()(place, `${what}.place`),
+    place: natural()(batchIndex, `${what}.place`),
     standing: {
       view: natural()(view, `${what}.view`),
       isActive: natural(1)(isActive, `${what}.isActive`) === 1,
-      opening: optional(openingShape)(opening, `${what}.opening`) ?? undefined,
+      opening: optional(openingShape)(newView, `${what}.opening`) ?? undefined,
       tip: {
         view: natural()(tipView, `${what}.tip.view`),
         index: natural()(index, `${what}.tip.index`),
@@ -150,9 +150,9 @@ const standingShape: Shape<{ readonly standing: Standing; readonly place: number
 
 /** Reads a record that this program logged. Faults: MALFORMED_*, NOT_CANONICAL. */
 export function readPbftRecord(type: number, bytes: Uint8Array): Result<PbftRecord> {
-  if (type === types.request) return readPlaced(bytes);
+  if (type === types.request) return readRequestRecord(bytes);
   if (type === types.standing) {
-    const decoded = read(bytes, standingShape, "standing");
+    const decoded = read(bytes, viewStateShape, "standing");
     return decoded.ok ? ok(standingRecord(decoded.value.standing, decoded.value.place)) : decoded;
   }
   const batch = readBatch(bytes);

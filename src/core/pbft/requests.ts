@@ -10,10 +10,10 @@ const aheadMax = 4;
  * one will be.
  */
 const versionsMax = 2;
-/** While an own request waits, payload accumulates up to this size before the next one leaves, bytes. */
-const worthBytes = 65_536;
+/** While one of this host's requests is pending, payload accumulates up to this size before the next is sent, bytes. */
+const batchingBytes = 65_536;
 
-interface Waiting {
+interface PendingRequest {
   readonly request: Request;
   /** When this host received it, milliseconds. */
   readonly sinceMs: number;
@@ -22,7 +22,7 @@ interface Waiting {
 /** Requests that wait for the order: this host's own, and those that other writers broadcast. */
 export class Requests {
   readonly #self: Author;
-  readonly #make: (number: number, payload: Uint8Array) => Request;
+  readonly #createRequest: (number: number, payload: Uint8Array) => Request;
   readonly #queue = new PayloadQueue();
   /**
    * Own requests that are not ordered yet, with the submissions in them. Bound: `aheadMax` (4) own requests; removed
@@ -33,21 +33,21 @@ export class Requests {
    * Bound: `aheadMax` (4) numbers per writer, each in `versionsMax` (2) versions; further ones are ignored, and ordered
    * ones removed.
    */
-  readonly #waiting: ReadonlyMap<Author, Map<Digest, Waiting>>;
+  readonly #pending: ReadonlyMap<Author, Map<Digest, PendingRequest>>;
   #ordered: readonly number[];
   #isClosed = false;
 
-  constructor(of: {
+  constructor(options: {
     readonly self: Author;
     readonly ordered: readonly number[];
     readonly make: (number: number, payload: Uint8Array) => Request;
   }) {
-    assert(of.self < of.ordered.length, "this host is a writer of the committee");
-    this.#self = of.self;
-    this.#make = of.make;
-    this.#ordered = of.ordered;
-    this.#waiting = new Map(
-      of.ordered.map((_, author) => [author as Author, new Map<Digest, Waiting>()]),
+    assert(options.self < options.ordered.length, "this host is a writer of the committee");
+    this.#self = options.self;
+    this.#createRequest = options.make;
+    this.#ordered = options.ordered;
+    this.#pending = new Map(
+      options.ordered.map((_, author) => [author as Author, new Map<Digest, PendingRequest>()]),
     );
   }
 
@@ -59,12 +59,12 @@ export class Requests {
 
   get size(): number {
     let size = 0;
-    for (const waiting of this.#waiting.values()) size += waiting.size;
+    for (const pending of this.#pending.values()) size += pending.size;
     return size;
   }
 
   get most(): number {
-    return this.#waiting.size * aheadMax * versionsMax;
+    return this.#pending.size * aheadMax * versionsMax;
   }
 
   /** Own requests that peers may lack. */
@@ -85,8 +85,8 @@ export class Requests {
   next(nowMs: number): Request | undefined {
     if (this.#isClosed) return undefined;
     this.#assertInvariants();
-    const isWorth = this.#sent.length === 0 || this.#queue.bytes >= worthBytes;
-    if (this.#queue.isEmpty || this.#sent.length >= aheadMax || !isWorth) return undefined;
+    const isWorthSending = this.#sent.length === 0 || this.#queue.bytes >= batchingBytes;
+    if (this.#queue.isEmpty || this.#sent.length >= aheadMax || !isWorthSending) return undefined;
     return this.#send(this.#queue.take(), nowMs);
   }
 
@@ -95,7 +95,7 @@ export class Requests {
     assert(submissions.length > 0, "a request has payload");
     const number = (this.#ordered[this.#self] ?? 0) + this.#sent.length + 1;
     const payload = encodePayload(submissions.map(({ segment }) => segment));
-    const request = this.#make(number, payload);
+    const request = this.#createRequest(number, payload);
     assert(request.author === this.#self, "a host makes requests in its own name");
     this.#sent.push({ request, submissions });
     this.take(request, nowMs);
@@ -103,55 +103,59 @@ export class Requests {
     return request;
   }
 
-  /** Keeps a request until it is ordered. Returns false if it is ordered already, or too many of its author wait. */
+  /**
+   * Keeps a request until it is ordered. Returns false if it is ordered already, or its author has too many pending.
+   */
   take(request: Request, nowMs: number): boolean {
     const { author, number, digest } = request;
     const ordered = this.#ordered[author] ?? 0;
-    const waiting = this.#waiting.get(author);
-    if (waiting === undefined || number <= ordered || number > ordered + aheadMax) return false;
-    const versions = [...waiting.values()].filter((one) => one.request.number === number);
-    if (waiting.has(digest) || versions.length >= versionsMax) return waiting.has(digest);
-    waiting.set(digest, { request, sinceMs: nowMs });
-    assert(waiting.size <= aheadMax * versionsMax, "few requests of an author wait");
+    const pending = this.#pending.get(author);
+    if (pending === undefined || number <= ordered || number > ordered + aheadMax) return false;
+    const versions = [...pending.values()].filter((entry) => entry.request.number === number);
+    if (pending.has(digest) || versions.length >= versionsMax) return pending.has(digest);
+    pending.set(digest, { request, sinceMs: nowMs });
+    assert(pending.size <= aheadMax * versionsMax, "few requests of an author wait");
     return true;
   }
 
   find({ author, digest }: RequestName): Request | undefined {
-    return this.#waiting.get(author)?.get(digest)?.request;
+    return this.#pending.get(author)?.get(digest)?.request;
   }
 
   /** Returns request `ordered + 1` of an author: the newest, if it made several. */
-  #after(author: Author, ordered: number): Waiting | undefined {
-    let next: Waiting | undefined;
-    for (const one of this.#waiting.get(author)?.values() ?? [])
-      if (one.request.number === ordered + 1) next = one;
+  #after(author: Author, ordered: number): PendingRequest | undefined {
+    let next: PendingRequest | undefined;
+    for (const entry of this.#pending.get(author)?.values() ?? [])
+      if (entry.request.number === ordered + 1) next = entry;
     return next;
   }
 
-  /** Returns the requests for the batch after `last`: the next one of each author in turn, until the batch is full. */
+  /**
+   * Returns the requests for the batch after `last`: the next one of each author, round-robin, until the batch is full.
+   */
   following(last: Pick<Batch, "ordered">): readonly Request[] {
     const ordered = [...last.ordered];
-    const found: Request[] = [];
+    const selected: Request[] = [];
     let bytes = 0;
-    for (let before = -1; before < found.length; ) {
-      before = found.length;
-      for (const author of this.#waiting.keys()) {
+    for (let before = -1; before < selected.length; ) {
+      before = selected.length;
+      for (const author of this.#pending.keys()) {
         const next = this.#after(author, ordered[author] ?? 0)?.request;
         if (next === undefined) continue;
         bytes += next.wire.length;
-        if (found.length > 0 && (bytes > batchBytesMax || found.length >= requestsPerBatch))
-          return found;
+        if (selected.length > 0 && (bytes > batchBytesMax || selected.length >= requestsPerBatch))
+          return selected;
         ordered[author] = next.number;
-        found.push(next);
+        selected.push(next);
       }
     }
-    return found;
+    return selected;
   }
 
-  /** The request that waits longest, among those that are next of their authors. */
-  get oldest(): Waiting | undefined {
-    let oldest: Waiting | undefined;
-    for (const author of this.#waiting.keys()) {
+  /** The longest-pending request, among those that are next for their authors. */
+  get oldest(): PendingRequest | undefined {
+    let oldest: PendingRequest | undefined;
+    for (const author of this.#pending.keys()) {
       const next = this.#after(author, this.#ordered[author] ?? 0);
       if (next !== undefined && next.sinceMs < (oldest?.sinceMs ?? Number.POSITIVE_INFINITY))
         oldest = next;
@@ -161,7 +165,7 @@ export class Requests {
 
   /**
    * Removes the requests of an accepted batch. Returns the tickets of this host's own ones. If a request from before a
-   * restart took a number, this host's waiting requests get new numbers, and `again` lists them for sending.
+   * restart took a number, this host's pending requests get new numbers, and `renumbered` lists them for sending.
    */
   order(
     { ordered }: Batch,
@@ -174,19 +178,19 @@ export class Requests {
     const tickets = new Map<Digest, readonly number[]>();
     const own = requests.filter(({ author }) => author === this.#self);
     for (const { digest } of own) {
-      const place = this.#sent.findIndex(({ request }) => request.digest === digest);
-      const [sent] = place < 0 ? [] : this.#sent.splice(place, 1);
-      const numbers = sent?.submissions.map(({ ticket }) => ticket);
-      if (numbers !== undefined) tickets.set(digest, numbers);
+      const position = this.#sent.findIndex(({ request }) => request.digest === digest);
+      const [sent] = position < 0 ? [] : this.#sent.splice(position, 1);
+      const ownTickets = sent?.submissions.map(({ ticket }) => ticket);
+      if (ownTickets !== undefined) tickets.set(digest, ownTickets);
     }
-    const isTaken = tickets.size < own.length;
+    const isNumberTaken = tickets.size < own.length;
     assert(
       ordered.every((number, author) => number >= (this.#ordered[author] ?? 0)),
       "the number of ordered requests never shrinks",
     );
     this.#ordered = ordered;
     this.#forget();
-    return { tickets, again: isTaken && !this.#isClosed ? this.#renumber(nowMs) : [] };
+    return { tickets, again: isNumberTaken && !this.#isClosed ? this.#renumber(nowMs) : [] };
   }
 
   #assertInvariants(): void {
@@ -199,21 +203,21 @@ export class Requests {
     );
     assert((last?.request.number ?? end) === end, "own requests are numbered without gaps");
     assert(this.#sent.length <= aheadMax, "few own requests wait");
-    assert(this.#ordered.length === this.#waiting.size, "requests of all writers are counted");
+    assert(this.#ordered.length === this.#pending.size, "requests of all writers are counted");
   }
 
   /** Drops all requests with a number that is ordered. */
   #forget(): void {
-    for (const [author, waiting] of this.#waiting)
-      for (const [digest, { request }] of waiting)
-        if (request.number <= (this.#ordered[author] ?? 0)) waiting.delete(digest);
+    for (const [author, pending] of this.#pending)
+      for (const [digest, { request }] of pending)
+        if (request.number <= (this.#ordered[author] ?? 0)) pending.delete(digest);
   }
 
   /** Signs this host's waiting requests again, with the next free numbers. */
   #renumber(nowMs: number): readonly Request[] {
     const sent = this.#sent;
     this.#sent = [];
-    this.#waiting.get(this.#self)?.clear();
+    this.#pending.get(this.#self)?.clear();
     return sent.map(({ submissions }) => this.#send(submissions, nowMs));
   }
 }

@@ -7,7 +7,7 @@ import type { PbftRecord, Standing } from "./records.ts";
 import { highestOf } from "./view-change.ts";
 import { genesisTip, type Tip } from "./vote.ts";
 
-/** State of the agreement according to the host's log. */
+/** State of the agreement according to the host's write-ahead log. */
 export interface Restored {
   readonly chain: Chain;
   readonly standing: Standing;
@@ -27,10 +27,14 @@ export function restoredFrom(logged: readonly LogRecord[], config: PbftConfig): 
     (last, record) => (record.kind === "accepted" ? record.proposal : last),
     genesisBatch(config),
   );
-  const standing = records.reduce<Standing>(
+  const state = records.reduce<Standing>(
     (last, record) => (record.kind === "standing" ? record.standing : last),
     {
-      ...{ view: 0, isActive: true, opening: undefined, tip: genesisTip(config), votes: [] },
+      view: 0,
+      isActive: true,
+      opening: undefined,
+      tip: genesisTip(config),
+      votes: [],
     },
   );
   const chain = new Chain(accepted);
@@ -41,11 +45,13 @@ export function restoredFrom(logged: readonly LogRecord[], config: PbftConfig): 
     proposals.set(record.proposal.digest, record.proposal);
     chain.add(record.proposal);
   }
-  const { opening } = standing;
-  const highest = opening && highestOf(opening.changes);
+  const { opening: newView } = state;
+  const highest = newView && highestOf(newView.changes);
   return {
-    ...{ chain, standing, proposals },
-    base: highest ? { ...highest, certificate: opening?.certificate } : genesisTip(config),
+    chain,
+    standing: state,
+    proposals,
+    base: highest ? { ...highest, certificate: newView?.certificate } : genesisTip(config),
     names: records.flatMap(({ kind, name }) =>
       kind !== "accepted" && name.place > accepted.index ? [name] : [],
     ),

@@ -8,24 +8,24 @@ import type { Opening, ViewChange } from "./view-change.ts";
 import type { Vote, VoteCertificate } from "./vote.ts";
 import type { LogWriter } from "./vote-log.ts";
 
-/** What the agreement asks of its host. Records are durable before any message is sent. */
+/** The outputs of the agreement. Records are durable before any message is sent. */
 export interface AgreementOutput extends LogWriter {
   request(request: Request): void;
   propose(batch: Batch, vote: Vote): void;
   vote(vote: Vote): void;
   certificate(certificate: VoteCertificate): void;
-  /** Shows `to` a vote of another writer that it has not seen. */
+  /** Forwards to `to` a vote of another writer that it has not seen. */
   show(vote: Vote, to: Author): void;
   leave(change: ViewChange, certificate: VoteCertificate | undefined): void;
-  open(opening: Opening): void;
+  open(newView: Opening): void;
   accept(batch: AcceptedBatch): void;
   certified(certificate: VoteCertificate): void;
   misbehaviour(proof: PbftMisbehaviour): void;
   violation(detail: string): void;
 }
 
-/** How a participant sends messages: `tell` to all peers, `toPrimary` to the primary alone. */
-interface Voice {
+/** How a participant sends messages: `broadcast` to all peers, `toPrimary` to the primary alone. */
+interface OutputPorts {
   /** Votes go to the primary, which broadcasts the certificate that they make. */
   readonly isCollected: boolean;
   /** The step in progress. */
@@ -38,29 +38,29 @@ interface Voice {
   progressed(): void;
 }
 
-/** Turns what the agreement asks for into records, effects and messages. */
-export function sayThrough(voice: Voice): AgreementOutput {
-  const perform = (effect: ConsensusEffect): void => void voice.step().effects.push(effect);
+/** Turns the outputs of the agreement into records, effects and messages. */
+export function sayThrough(ports: OutputPorts): AgreementOutput {
+  const perform = (effect: ConsensusEffect): void => void ports.step().effects.push(effect);
   return {
-    log: (record) => void voice.step().records.push({ type: "log", record }),
-    guard: (place) => void voice.step().records.push({ type: "guard", place }),
-    request: ({ wire }) => voice.tell({ type: "request", wire }),
+    log: (record) => void ports.step().records.push({ type: "log", record }),
+    guard: (index) => void ports.step().records.push({ type: "guard", place: index }),
+    request: ({ wire }) => ports.tell({ type: "request", wire }),
     propose: ({ wire: batch }, vote) =>
-      voice.tell({ type: "propose", batch, vote, ...voice.aside() }),
+      ports.tell({ type: "propose", batch, vote, ...ports.aside() }),
     vote: (vote) => {
-      const message = { type: "vote", vote, ...voice.aside() } as const;
-      if (voice.isCollected) voice.toPrimary(message);
-      else voice.tell(message);
+      const message = { type: "vote", vote, ...ports.aside() } as const;
+      if (ports.isCollected) ports.toPrimary(message);
+      else ports.tell(message);
     },
     certificate: (certificate) => {
-      if (voice.isCollected) voice.tell({ type: "certificate", certificate });
+      if (ports.isCollected) ports.tell({ type: "certificate", certificate });
     },
-    show: (vote, to) => voice.send(to, { type: "vote", vote, ...voice.aside() }),
+    show: (vote, to) => ports.send(to, { type: "vote", vote, ...ports.aside() }),
     leave: (change, certificate) =>
-      voice.tell({ type: "view-change", change, certificate, ...voice.aside() }),
-    open: (opening) => voice.tell({ type: "opening", opening }),
+      ports.tell({ type: "view-change", change, certificate, ...ports.aside() }),
+    open: (newView) => ports.tell({ type: "opening", opening: newView }),
     accept: (batch) => {
-      voice.progressed();
+      ports.progressed();
       perform({ type: "accept", batch });
     },
     certified: (certificate) =>

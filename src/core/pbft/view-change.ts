@@ -33,13 +33,15 @@ import {
 } from "./vote.ts";
 
 /**
- * Says that a writer leaves for `view`: from then on, it votes in no earlier one. `tip` is the highest prepared batch
- * that it knows.
+ * A view-change message: its author moves to `view`, and from then on votes in no earlier one. `tip` is the highest
+ * prepared batch that it knows.
  */
 export interface ViewChange {
   readonly view: number;
   readonly tip: Pick<Tip, "view" | "index" | "digest">;
-  /** The author lost its votes and names a tip that others reported. It does not lie if it once knew a higher one. */
+  /**
+   * The author lost its votes and names a tip that others reported. Having known a higher one is then no misbehaviour.
+   */
   readonly isReturning: boolean;
   readonly author: Author;
   readonly signature: Uint8Array;
@@ -51,7 +53,12 @@ export function changeBytes(
   { view, tip, isReturning }: Pick<ViewChange, "view" | "tip" | "isReturning">,
 ): Uint8Array {
   const content = encode([
-    ...[fromHex(group), epoch, view, tip.view, tip.index, fromHex(tip.digest)],
+    fromHex(group),
+    epoch,
+    view,
+    tip.view,
+    tip.index,
+    fromHex(tip.digest),
     isReturning ? 1 : 0,
   ]);
   return signingBytes("view-change", taggedDigest("view-change", content));
@@ -70,10 +77,7 @@ export function isChangeSigned(
 export function changeValue(change: ViewChange): Value {
   assert(change.signature.length === 64, "a signature has 64 bytes");
   const { view, tip, isReturning, author, signature } = change;
-  return [
-    ...[view, tip.view, tip.index, fromHex(tip.digest)],
-    ...[isReturning ? 1 : 0, author, signature],
-  ];
+  return [view, tip.view, tip.index, fromHex(tip.digest), isReturning ? 1 : 0, author, signature];
 }
 
 export const changeShape: Shape<ViewChange> = (value, what) => {
@@ -92,7 +96,8 @@ export const changeShape: Shape<ViewChange> = (value, what) => {
 };
 
 /**
- * Proves on which batch a view builds: the view changes of a quorum, and the certificate of the highest tip among them.
+ * A new-view message. It proves on which batch a view builds: the view changes of a quorum, and the certificate of the
+ * highest tip among them.
  */
 export interface Opening {
   readonly view: number;
@@ -128,9 +133,9 @@ export function highestOf(changes: readonly ViewChange[]): ViewChange["tip"] | u
 }
 
 /**
- * Verifies an opening and returns the batch on which its view builds. A quorum prepared every accepted batch, and an
- * honest writer of that quorum is among those that left. So the highest tip is the last accepted batch or descends from
- * it. Faults: NOT_JUSTIFIED, NO_QUORUM.
+ * Verifies a new-view message and returns the batch on which its view builds. A quorum prepared every accepted batch,
+ * and an honest writer of that quorum is among those that sent view changes. So the highest tip is the last accepted
+ * batch or descends from it. Faults: NOT_JUSTIFIED, NO_QUORUM.
  */
 export function baseOf(
   { view, changes, certificate }: Opening,
@@ -138,12 +143,12 @@ export function baseOf(
   verifier: Verifier,
 ): Result<Tip> {
   const authors = new Set(changes.map(({ author }) => author));
-  const isWhole =
+  const isValid =
     authors.size === changes.length &&
     changes.length >= config.quorum &&
-    changes.every((one) => one.view === view && isChangeSigned(one, config, verifier));
+    changes.every((change) => change.view === view && isChangeSigned(change, config, verifier));
   const highest = highestOf(changes);
-  if (!isWhole || highest === undefined)
+  if (!isValid || highest === undefined)
     return fail(
       "NOT_JUSTIFIED",
       `view ${view} lacks valid view changes of ${config.quorum} writers`,

@@ -9,7 +9,7 @@ import type { Restored } from "./restored.ts";
 import { highestOf, type Opening } from "./view-change.ts";
 import type { Slot, Tip, Vote, VoteCertificate } from "./vote.ts";
 
-/** The primary of a view: the `n` writers take turns. */
+/** The primary of a view: the role rotates among the `n` writers. */
 export function primaryOf(view: number, n: number): Author {
   assert(n > 0, "a committee has writers");
   return (view % n) as Author;
@@ -18,9 +18,9 @@ export function primaryOf(view: number, n: number): Author {
 /** A host's current view: its primary, the batch it builds on, and what was proposed and prepared in it. */
 export class View {
   readonly number: number;
-  /** False while the host waits for the view to open. */
+  /** False during a view change, until the new view starts. */
   readonly isActive: boolean;
-  /** Proves the base of the view; `undefined` in the first view, and until the view opens. */
+  /** Proves the base of the view; `undefined` in the first view, and during a view change. */
   readonly opening: Opening | undefined;
   /** The batch on which the view builds. */
   readonly base: Tip;
@@ -37,17 +37,23 @@ export class View {
   /** Index → certificate of prepare votes. Bound: the same indexes as in `proposed`. */
   readonly prepared: Map<number, VoteCertificate> = new Map();
 
-  constructor(of: Pick<Standing, "view" | "isActive" | "opening"> & { readonly base: Tip }) {
+  constructor(state: Pick<Standing, "view" | "isActive" | "opening"> & { readonly base: Tip }) {
     assert(
-      (of.opening !== undefined) === (of.isActive && of.view > 0),
-      "an open view has an opening, but for the first",
+      (state.opening !== undefined) === (state.isActive && state.view > 0),
+      "every active view except the first has a new-view message",
     );
-    assert((of.opening?.view ?? of.view) === of.view, "a view has its own opening");
-    assert(of.base.certificate !== undefined || of.base.view === 0, "the base of a view is proven");
-    this.number = of.view;
-    this.isActive = of.isActive;
-    this.opening = of.opening;
-    this.base = of.base;
+    assert(
+      (state.opening?.view ?? state.view) === state.view,
+      "a view has its own new-view message",
+    );
+    assert(
+      state.base.certificate !== undefined || state.base.view === 0,
+      "the base of a view is proven",
+    );
+    this.number = state.view;
+    this.isActive = state.isActive;
+    this.opening = state.opening;
+    this.base = state.base;
   }
 
   /** Restores the view from the log, with the proposals that this host voted for in it. */
@@ -57,16 +63,16 @@ export class View {
     for (const vote of standing.votes) {
       const batch = proposals.get(vote.digest);
       if (vote.view !== view.number || vote.phase !== "prepare" || batch === undefined) continue;
-      assert(batch.index === vote.index, "a vote names the place of its batch");
+      assert(batch.index === vote.index, "a vote names the index of its batch");
       view.proposed.set(vote.index, batch);
     }
     return view;
   }
 
   /**
-   * Whether to enter a view with this opening. Another quorum of view changes may justify another base, and a liar may
-   * hand that to some hosts. Proposals build on the base of the primary, so its opening replaces others until this host
-   * votes.
+   * Whether to enter a view with this new-view message. Another quorum of view changes may justify another base, and a
+   * Byzantine writer may send that to some hosts. Proposals build on the base of the primary, so its message replaces
+   * others until this host votes.
    */
   isOpenedBy({ view, changes }: Opening, isFromPrimary: boolean): boolean {
     if (view !== this.number || !this.isActive) return view >= this.number;
@@ -75,7 +81,7 @@ export class View {
 
   /** Stores the first proposal for an index, here and in the chain. */
   keepProposal(batch: Batch, chain: Chain): void {
-    assert(this.isActive, "proposals are made in open views");
+    assert(this.isActive, "proposals are made in active views");
     if (this.proposed.has(batch.index)) return;
     this.proposed.set(batch.index, batch);
     chain.add(batch);
@@ -126,13 +132,13 @@ export class View {
 
   /** Whether a batch may be voted for. If the base already fills the window, one more batch is needed to accept it. */
   isInWindow(index: number, accepted: number): boolean {
-    assert(index > accepted, "nobody votes for an accepted batch");
+    assert(index > accepted, "no writer votes for an accepted batch");
     return index <= Math.max(accepted + window, this.base.index + 1);
   }
 
   /** Drops proposals and certificates up to the last accepted batch. */
   forget(accepted: number): void {
-    for (const kept of [this.proposed, this.prepared])
-      for (const index of kept.keys()) if (index <= accepted) kept.delete(index);
+    for (const byIndex of [this.proposed, this.prepared])
+      for (const index of byIndex.keys()) if (index <= accepted) byIndex.delete(index);
   }
 }

@@ -5,7 +5,7 @@ import type { Agreement } from "./agreement.ts";
 /** Returns a writer's vitals. `quorumCommit`: index that f+1 peers have accepted; `undefined` with fewer peers. */
 export function vitalsOf(
   { chain, requests, votes, view }: Agreement,
-  of: {
+  state: {
     readonly quorumCommit: number | undefined;
     readonly returning: ConsensusVitals["returning"];
     readonly isSigning: boolean;
@@ -18,10 +18,10 @@ export function vitalsOf(
   return {
     round: index,
     lastCommit: index,
-    quorumCommit: of.quorumCommit ?? index,
-    isSigning: of.isSigning,
+    quorumCommit: state.quorumCommit ?? index,
+    isSigning: state.isSigning,
     isPaused: false,
-    returning: of.returning,
+    returning: state.returning,
     pendingBytes: requests.bytes,
     own: { view },
     bounds: {

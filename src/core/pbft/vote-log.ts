@@ -9,15 +9,15 @@ import {
   standingRecord,
 } from "./records.ts";
 
-/** Takes records, which are durable before any later message is sent. */
+/** Appends records to the write-ahead log. They are durable before any later message is sent. */
 export interface LogWriter {
   log(record: LogRecord): void;
-  guard(place: number): void;
+  guard(index: number): void;
 }
 
 /** Logs what this host must not forget: every batch that it votes for, once, before any peer sees the vote. */
 export class VoteLog {
-  readonly #to: LogWriter;
+  readonly #writer: LogWriter;
   /**
    * Index of a batch in flight → digests of its records in the log. Bound: records of batches in flight; acceptance
    * removes those up to it.
@@ -26,12 +26,12 @@ export class VoteLog {
   #guard: number;
 
   constructor(
-    to: LogWriter,
-    from: { readonly guard: number; readonly names: readonly RecordName[] },
+    writer: LogWriter,
+    recovered: { readonly guard: number; readonly names: readonly RecordName[] },
   ) {
-    this.#to = to;
-    this.#guard = from.guard;
-    for (const name of from.names) this.#markLogged(name);
+    this.#writer = writer;
+    this.#guard = recovered.guard;
+    for (const name of recovered.names) this.#markLogged(name);
   }
 
   /** Whether the proposal of a batch in flight is logged. */
@@ -40,15 +40,15 @@ export class VoteLog {
   }
 
   /** Marks a record as logged. Returns whether it was before. */
-  #markLogged({ place, digest }: RecordName): boolean {
-    const names = this.#names.get(place) ?? new Set<string>();
+  #markLogged({ place: index, digest }: RecordName): boolean {
+    const names = this.#names.get(index) ?? new Set<string>();
     const isKnown = names.has(digest);
-    this.#names.set(place, names.add(digest));
+    this.#names.set(index, names.add(digest));
     return isKnown;
   }
 
   #logOnce(record: LogRecord & { readonly name: RecordName }): void {
-    if (!this.#markLogged(record.name)) this.#to.log(record);
+    if (!this.#markLogged(record.name)) this.#writer.log(record);
   }
 
   /** Logs a proposal and its requests, before the host votes for it. */
@@ -58,22 +58,22 @@ export class VoteLog {
     this.#logOnce(proposedRecord(batch));
     if (batch.index <= this.#guard) return;
     this.#guard = batch.index;
-    this.#to.guard(batch.index);
+    this.#writer.guard(batch.index);
   }
 
   accepted(batch: Batch, requests: readonly Request[]): void {
     assert(requests.length === batch.requests.length, "a batch is logged with its requests");
     for (const request of requests) this.#logOnce(requestRecord(request, batch.index));
-    this.#to.log(acceptedRecord(batch));
+    this.#writer.log(acceptedRecord(batch));
     for (const index of this.#names.keys()) if (index <= batch.index) this.#names.delete(index);
   }
 
   /** Logs the host's state. `accepted` is the index of the last accepted batch. */
-  standing(standing: Standing, accepted: number): void {
+  standing(state: Standing, accepted: number): void {
     assert(
-      standing.votes.every(({ index }) => index > accepted),
+      state.votes.every(({ index }) => index > accepted),
       "only votes in flight are logged",
     );
-    this.#to.log(standingRecord(standing, accepted));
+    this.#writer.log(standingRecord(state, accepted));
   }
 }

@@ -59,7 +59,7 @@ export function isSigned(vote: Vote, config: PbftConfig, verifier: Verifier): bo
 export const authorShape: Shape<Author> = (value, what) =>
   Author(natural(limits.committeeWritersMax - 1)(value, what));
 
-/** Numbers of views. Each view costs the committee a time-out, so it never comes to the last one. */
+/** View numbers. Each view costs the committee a timeout, so the last one is never reached. */
 const viewShape = natural(2 ** 32 - 1);
 
 export function slotValues({ phase, view, index }: Slot): readonly Value[] {
@@ -67,7 +67,10 @@ export function slotValues({ phase, view, index }: Slot): readonly Value[] {
 }
 
 /** Reads {@link slotValues} and the digest after them. */
-function pointOf(values: readonly Value[], what: string): Slot & { readonly digest: Digest } {
+function readSlotAndDigest(
+  values: readonly Value[],
+  what: string,
+): Slot & { readonly digest: Digest } {
   const [phase, view, index, batch] = values;
   const known = phases[natural(phases.length - 1)(phase, `${what}.phase`)];
   require(known !== undefined, `${what}.phase is known`);
@@ -87,7 +90,7 @@ export function voteValue(vote: Vote): Value {
 export const voteShape: Shape<Vote> = (value, what) => {
   const values = fields(6)(value, what);
   return {
-    ...pointOf(values, what),
+    ...readSlotAndDigest(values, what),
     author: authorShape(values[4], `${what}.author`),
     signature: exactBytes(64)(values[5], `${what}.signature`),
   };
@@ -111,7 +114,7 @@ export function certificateValue(certificate: VoteCertificate): Value {
 export const certificateShape: Shape<VoteCertificate> = (value, what) => {
   const values = fields(5)(value, what);
   return {
-    ...pointOf(values, what),
+    ...readSlotAndDigest(values, what),
     votes: list((item, name) => {
       const [author, signature] = fields(2)(item, name);
       return {
@@ -129,15 +132,15 @@ export function verifyCertificate(
   verifier: Verifier,
 ): Result<undefined> {
   const authors = new Set(votes.map(({ author }) => author));
-  const isWhole =
+  const isValid =
     authors.size === votes.length &&
     votes.length >= config.quorum &&
     votes.every((vote) => isSigned({ ...vote, ...point }, config, verifier));
   assert(
-    !isWhole || 2 * authors.size > config.keys.length + config.f,
+    !isValid || 2 * authors.size > config.keys.length + config.f,
     "two certificates share an honest writer",
   );
-  return isWhole
+  return isValid
     ? ok(undefined)
     : fail("NO_QUORUM", `batch ${point.index} lacks valid votes of ${config.quorum} writers`);
 }

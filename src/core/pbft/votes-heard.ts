@@ -28,20 +28,20 @@ export class VotesHeard {
   readonly #config: PbftConfig;
   readonly #verifier: Verifier;
   readonly #self: Author;
-  readonly #say: AgreementOutput;
+  readonly #output: AgreementOutput;
   readonly ballots: Ballots;
   /** Certificate of the highest batch that a quorum accepted. */
   committed: VoteCertificate | undefined;
 
   constructor(
     { config, verifier, self }: { config: PbftConfig; verifier: Verifier; self: Author },
-    say: AgreementOutput,
+    output: AgreementOutput,
   ) {
     assert(self < config.keys.length, "this host is a writer of the committee");
     this.#config = config;
     this.#verifier = verifier;
     this.#self = self;
-    this.#say = say;
+    this.#output = output;
     const authors = config.keys.map((_, author) => author as Author);
     this.ballots = new Ballots(authors, config.quorum);
     assert(
@@ -54,26 +54,26 @@ export class VotesHeard {
     return vote.index <= accepted || this.ballots.of(vote.author, vote) !== undefined;
   }
 
-  /** Takes the primary's vote for its own proposal. Faults: BAD_SIGNATURE, NOT_PRIMARY. */
-  hearProposal(batch: Batch, vote: Vote, at: VoteContext): Result<undefined> {
-    const isOwn =
+  /** Processes the primary's vote for its own proposal. Faults: BAD_SIGNATURE, NOT_PRIMARY. */
+  hearProposal(batch: Batch, vote: Vote, context: VoteContext): Result<undefined> {
+    const matchesBatch =
       vote.digest === batch.digest && vote.index === batch.index && vote.phase === "prepare";
-    return isOwn && vote.author === primaryOf(vote.view, this.#config.keys.length)
-      ? this.hear(vote, at)
+    return matchesBatch && vote.author === primaryOf(vote.view, this.#config.keys.length)
+      ? this.hear(vote, context)
       : fail("NOT_PRIMARY", "a proposal comes with the vote of its view's primary");
   }
 
-  /** Takes one vote. Faults: BAD_SIGNATURE. */
-  hear(vote: Vote, { view, accepted, least }: VoteContext): Result<undefined> {
-    if (!isNear(vote.index, accepted) || vote.view < least) return ok(undefined);
-    // Replayed own votes of failed views would push out the present ones, and this host would vote twice for a slot.
+  /** Processes one vote. Faults: BAD_SIGNATURE. */
+  hear(vote: Vote, { view, accepted, least: minView }: VoteContext): Result<undefined> {
+    if (!isNear(vote.index, accepted) || vote.view < minView) return ok(undefined);
+    // Replayed votes of this host from failed views would evict its current ones, and it would vote twice for a slot.
     if (vote.author === this.#self && vote.view < view.number) return ok(undefined);
     const known = this.ballots.of(vote.author, vote);
     if (known?.digest === vote.digest) return ok(undefined);
     if (!isSigned(vote, this.#config, this.#verifier))
       return fail("BAD_SIGNATURE", `writer ${vote.author} did not sign this vote`);
     if (known !== undefined) {
-      this.#say.misbehaviour(doubleVoteOf(this.#config, known, vote));
+      this.#output.misbehaviour(doubleVoteOf(this.#config, known, vote));
       return ok(undefined);
     }
     this.ballots.add(vote);
@@ -84,14 +84,15 @@ export class VotesHeard {
   }
 
   /**
-   * Shows the primary's vote that this host has to a writer that voted for another batch: two different votes of the
-   * primary are a proof.
+   * Forwards the primary's vote to a writer that voted for another batch: two different votes of the primary prove that
+   * it equivocated.
    */
   #compareProposals({ author, phase, view, index, digest }: Vote): void {
     const primary = primaryOf(view, this.#config.keys.length);
     if (phase !== "prepare" || author === primary) return;
-    const shown = this.ballots.of(primary, { phase, view, index });
-    if (shown !== undefined && shown.digest !== digest) this.#say.show(shown, author);
+    const primaryVote = this.ballots.of(primary, { phase, view, index });
+    if (primaryVote !== undefined && primaryVote.digest !== digest)
+      this.#output.show(primaryVote, author);
   }
 
   /** Reports writers whose votes in a certificate contradict those stored here, however old both are. */
@@ -100,7 +101,7 @@ export class VotesHeard {
     for (const vote of votes) {
       const known = this.ballots.of(vote.author, point);
       if (known !== undefined && known.digest !== point.digest)
-        this.#say.misbehaviour(doubleVoteOf(this.#config, known, { ...vote, ...point }));
+        this.#output.misbehaviour(doubleVoteOf(this.#config, known, { ...vote, ...point }));
     }
   }
 
@@ -109,12 +110,12 @@ export class VotesHeard {
     assert(!change.isReturning, "a writer that lost its votes hides none");
     const hidden = this.ballots.hidden(change.author, "commit", change.tip);
     if (hidden !== undefined && hidden.view < change.view)
-      this.#say.misbehaviour(hiddenBatchOf(this.#config, hidden, change));
+      this.#output.misbehaviour(hiddenBatchOf(this.#config, hidden, change));
   }
 
-  /** Counts the votes that arrived before their view opened. */
+  /** Counts the votes that arrived before their view started. */
   recount(view: View): void {
-    assert(view.isActive, "votes are counted again when a view opens");
+    assert(view.isActive, "votes are counted again when a view starts");
     for (const author of this.#config.keys.keys())
       for (const vote of [...this.ballots.by(author as Author)]) {
         const certificate = vote.view === view.number && this.ballots.certificate(vote);
@@ -122,12 +123,15 @@ export class VotesHeard {
       }
   }
 
-  /** Takes the votes of a quorum together. Faults: NO_QUORUM. */
-  hearAll(certificate: VoteCertificate, { view, accepted, least }: VoteContext): Result<undefined> {
+  /** Processes a certificate: the votes of a quorum. Faults: NO_QUORUM. */
+  hearAll(
+    certificate: VoteCertificate,
+    { view, accepted, least: minView }: VoteContext,
+  ): Result<undefined> {
     const { index, phase } = certificate;
     const isKnown =
       phase === "prepare" ? view.prepared.has(index) : this.committed?.index === index;
-    if (!isNear(index, accepted) || certificate.view < least || isKnown) return ok(undefined);
+    if (!isNear(index, accepted) || certificate.view < minView || isKnown) return ok(undefined);
     const verified = verifyCertificate(certificate, this.#config, this.#verifier);
     if (verified.ok) this.keep(certificate, view);
     return verified;
@@ -137,13 +141,13 @@ export class VotesHeard {
   keep(certificate: VoteCertificate, view: View): void {
     const { phase, index } = certificate;
     assert(certificate.votes.length >= this.#config.quorum, "a quorum makes a certificate");
-    const isOfView = certificate.view === view.number;
+    const isCurrentView = certificate.view === view.number;
     if (phase === "commit") {
       if (index <= (this.committed?.index ?? 0)) return;
       this.committed = certificate;
-    } else if (!isOfView || view.prepared.has(index)) return;
+    } else if (!isCurrentView || view.prepared.has(index)) return;
     else view.prepared.set(index, certificate);
     const isPrimary = primaryOf(view.number, this.#config.keys.length) === this.#self;
-    if (isPrimary && isOfView) this.#say.certificate(certificate);
+    if (isPrimary && isCurrentView) this.#output.certificate(certificate);
   }
 }

@@ -1,3 +1,10 @@
+/**
+ * Byzantine quorum systems (Malkhi and Reiter): which sets of members suffice, and their load and availability.
+ *
+ * Read `system.ts` first: it defines `QuorumSystem` and the threshold system. `grid.ts` has the grid and the M-Grid.
+ * `probe.ts` chooses the members to contact until a quorum has responded.
+ */
+
 export { gridSystem, isPossible, mGridSystem } from "./grid.ts";
 export { Probe } from "./probe.ts";
 export {

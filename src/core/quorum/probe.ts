@@ -2,18 +2,18 @@ import { assert } from "../base/index.ts";
 import type { Members, QuorumSystem } from "./system.ts";
 
 /**
- * Chooses whom to ask until a quorum has answered. Silent members are replaced, and may still answer late. `order`
- * lists all members, those to ask first at the front.
+ * Chooses the members to contact until a quorum has responded. Unresponsive members are replaced, and may still respond
+ * late. `order` lists all members, the preferred ones first. A probe lives for one operation.
  */
 export class Probe {
   readonly #system: QuorumSystem;
   readonly #order: readonly number[];
-  /** Bound: one request: the members of one quorum system. */
-  readonly #asked = new Set<number>();
-  /** Bound: one request: the members that answered. */
-  readonly #answered = new Set<number>();
-  /** Bound: one request: the members that did not answer. */
-  readonly #silent = new Set<number>();
+  /** Bound: the members of the quorum system. */
+  readonly #contacted = new Set<number>();
+  /** Bound: the members of the quorum system. */
+  readonly #responders = new Set<number>();
+  /** Bound: the members of the quorum system. */
+  readonly #unresponsive = new Set<number>();
 
   constructor(system: QuorumSystem, order: readonly number[]) {
     assert(order.length === system.n, "the order names every member");
@@ -23,54 +23,54 @@ export class Probe {
   }
 
   get answered(): Members {
-    return this.#answered;
+    return this.#responders;
   }
 
-  /** Whether the members that answered form a quorum. */
+  /** Whether the members that responded form a quorum. */
   get isDone(): boolean {
-    return this.#system.isQuorum(this.#answered);
+    return this.#system.isQuorum(this.#responders);
   }
 
-  /** Whether every quorum has a silent member, so that only late answers can complete one. */
+  /** Whether every quorum has an unresponsive member, so that only late responses can complete one. */
   get isHopeless(): boolean {
     return !this.isDone && this.#choose() === undefined;
   }
 
   #choose(): readonly number[] | undefined {
-    const [avoid, prefer] = [this.#silent, this.#answered];
+    const [avoid, prefer] = [this.#unresponsive, this.#responders];
     return this.#system.choose({ order: this.#order, avoid, prefer });
   }
 
   /**
-   * Members to ask now, each only once: those missing from a quorum without silent members. If there is no such quorum,
-   * all that are left.
+   * Returns the members to contact now, each only once: those missing from a quorum without unresponsive members. If
+   * there is no such quorum, it returns all remaining members.
    */
   next(): readonly number[] {
-    const wanted = this.isDone ? [] : (this.#choose() ?? this.#order);
-    const now = wanted.filter((member) => !this.#asked.has(member));
-    for (const member of now) this.#asked.add(member);
-    assert(this.#asked.size <= this.#system.n, "every member is asked once");
-    return now;
+    const targets = this.isDone ? [] : (this.#choose() ?? this.#order);
+    const pending = targets.filter((member) => !this.#contacted.has(member));
+    for (const member of pending) this.#contacted.add(member);
+    assert(this.#contacted.size <= this.#system.n, "every member is contacted once");
+    return pending;
   }
 
   onAnswer(member: number): void {
-    this.#silent.delete(member);
-    this.#answered.add(member);
+    this.#unresponsive.delete(member);
+    this.#responders.add(member);
     this.#assertInvariants();
   }
 
-  /** Marks a member as silent: it did not answer in time, or its answer is of no use. */
+  /** Marks a member as unresponsive: it timed out, or its response is unusable. */
   onSilence(member: number): void {
-    if (!this.#answered.has(member)) this.#silent.add(member);
+    if (!this.#responders.has(member)) this.#unresponsive.add(member);
     this.#assertInvariants();
   }
 
   #assertInvariants(): void {
     const { n, size } = this.#system;
     assert(
-      this.#answered.size + this.#silent.size <= n,
-      "a member answered or is silent, not both",
+      this.#responders.size + this.#unresponsive.size <= n,
+      "a member has responded or is unresponsive, not both",
     );
-    assert(!this.isDone || this.#answered.size >= size, "a quorum has its least size");
+    assert(!this.isDone || this.#responders.size >= size, "a quorum has at least the minimum size");
   }
 }

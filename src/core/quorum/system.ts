@@ -2,16 +2,16 @@ import { assert } from "../base/index.ts";
 
 /**
  * What any two quorums have in common (Malkhi and Reiter 1997):
- * - `dissemination`: an honest member, which is enough for data that nobody can forge;
- * - `masking`: more honest members than there are liars, so that plain answers can be counted;
- * - `opaque`: so many members that the most frequent answer is true, even if the client does not know how many lie.
+ * - `dissemination`: an honest member, which is enough for self-verifying data;
+ * - `masking`: more honest members than Byzantine ones, so that unsigned responses can be counted;
+ * - `opaque`: so many members that the most frequent response is correct, even if the client does not know f.
  */
 export type QuorumKind = "dissemination" | "masking" | "opaque";
 
 /** Members are numbered 0…n−1. */
 export type Members = ReadonlySet<number>;
 
-/** Sets of members, any two of which share enough, while at most `f` members lie. */
+/** Sets of members, any two of which intersect sufficiently while at most `f` members are Byzantine. */
 export interface QuorumSystem {
   readonly name: string;
   readonly kind: QuorumKind;
@@ -26,7 +26,7 @@ export interface QuorumSystem {
    * Returns a quorum without the members in `avoid` and with as many of those in `prefer` as possible; `undefined` if
    * there is none. `order` lists all members, those to choose first at the front.
    */
-  choose(of: {
+  choose(options: {
     readonly order: readonly number[];
     readonly avoid: Members;
     readonly prefer: Members;
@@ -40,43 +40,48 @@ export function sharedNeeded(kind: QuorumKind, f: number): number {
   return kind === "dissemination" ? f + 1 : 2 * f + 1;
 }
 
-/** The smallest threshold system of a kind; `size` asks for larger quorums. Wrong arguments fail an assertion. */
+/** The smallest threshold system of a kind; `size` selects larger quorums. Invalid arguments fail an assertion. */
 export function thresholdSystem({
   kind,
   n,
   f,
-  size = smallest(kind, n, f),
+  size = smallestQuorumSize(kind, n, f),
 }: {
   readonly kind: QuorumKind;
   readonly n: number;
   readonly f: number;
   readonly size?: number;
 }): QuorumSystem {
-  assert(n >= membersNeeded(kind, f), "there are enough members for so many liars");
-  assert(size >= smallest(kind, n, f), "a quorum is large enough");
-  assert(size <= n - f, "a quorum is left when all liars are silent");
+  assert(n >= membersNeeded(kind, f), "there are enough members for f Byzantine ones");
+  assert(size >= smallestQuorumSize(kind, n, f), "a quorum is large enough");
+  assert(size <= n - f, "a quorum is left when all Byzantine members are silent");
   assert(2 * size - n >= sharedNeeded(kind, f), "two quorums share enough members");
   return {
-    ...{ name: "threshold", kind, n, f, size, load: size / n },
+    name: "threshold",
+    kind,
+    n,
+    f,
+    size,
+    load: size / n,
     isQuorum: (members) => members.size >= size,
     choose: ({ order, avoid, prefer }) => {
-      const free = order.filter((member) => !avoid.has(member));
-      const first = [
-        ...free.filter((one) => prefer.has(one)),
-        ...free.filter((one) => !prefer.has(one)),
+      const usable = order.filter((member) => !avoid.has(member));
+      const ranked = [
+        ...usable.filter((member) => prefer.has(member)),
+        ...usable.filter((member) => !prefer.has(member)),
       ];
-      return first.length < size ? undefined : first.slice(0, size);
+      return ranked.length < size ? undefined : ranked.slice(0, size);
     },
     availability: (p) => atLeast(size, n, 1 - p),
   };
 }
 
-/** Fewest members that tolerate `f` liars. */
+/** Fewest members that tolerate `f` Byzantine ones. */
 export function membersNeeded(kind: QuorumKind, f: number): number {
   return { dissemination: 3 * f + 1, masking: 4 * f + 1, opaque: Math.max(1, 5 * f) }[kind];
 }
 
-function smallest(kind: QuorumKind, n: number, f: number): number {
+function smallestQuorumSize(kind: QuorumKind, n: number, f: number): number {
   if (kind === "opaque") return Math.max(1, Math.ceil((2 * n + 2 * f) / 3));
   return Math.ceil((n + sharedNeeded(kind, f)) / 2);
 }
