@@ -1,4 +1,4 @@
-import { assert, defined, MonotonicClock, type Prng } from "../base/index.ts";
+import { assert, Backoff, defined, MonotonicClock, type Prng } from "../base/index.ts";
 import type { Ask, Broadcast, BroadcastOptions, Told } from "./contract.ts";
 import { isAhead, noProgress, type Progress } from "./progress.ts";
 
@@ -7,11 +7,11 @@ const graftMs = 300;
 /** Time for which a source is avoided after a useless response, milliseconds. */
 const avoidMs = { nothing: 1000, silent: 1000, full: 60_000, false: 60_000 };
 /** Time until the anchors are tried again after one had no free follower slot, milliseconds. It doubles every time. */
-const anchorsFullMs = { first: 600_000, longest: 86_400_000 };
+const anchorsFullBackoff = { firstMs: 600_000, maxMs: 86_400_000 };
 /** Age of the newest lease at which this host polls the writers directly, milliseconds. */
 const staleMs = 150_000;
 /** Time between two such requests, milliseconds. It doubles while the lease stays stale. */
-const anchorEveryMs = { first: 5000, longest: 60_000 };
+const anchorPollBackoff = { firstMs: 5000, maxMs: 60_000 };
 /** Limit on pending announcements, each from a different source. */
 const announcedMax = 16;
 
@@ -58,8 +58,8 @@ export class Following implements Broadcast {
   #progress = noProgress;
   /** When this host began to follow, milliseconds. */
   #sinceMs: number | undefined;
-  readonly #anchorsFull = { untilMs: 0, waitMs: anchorsFullMs.first };
-  readonly #anchorPoll = { dueMs: 0, waitMs: anchorEveryMs.first };
+  readonly #anchorsFull = { untilMs: 0, backoff: new Backoff(anchorsFullBackoff) };
+  readonly #anchorPoll = { dueMs: 0, backoff: new Backoff(anchorPollBackoff) };
 
   constructor(options: BroadcastOptions) {
     this.#anchors = options.anchors;
@@ -82,14 +82,6 @@ export class Following implements Broadcast {
     assert(
       [...this.#announcements.values()].every(({ progress }) => isAhead(progress, this.#progress)),
       "pending announcements are ahead of this host",
-    );
-    assert(
-      this.#anchorsFull.waitMs <= anchorsFullMs.longest,
-      "the backoff from full anchors is bounded",
-    );
-    assert(
-      this.#anchorPoll.waitMs <= anchorEveryMs.longest,
-      "anchors are polled while the lease is stale",
     );
   }
 
@@ -180,8 +172,7 @@ export class Following implements Broadcast {
   /** Backs off from all anchors after one of them was full, so that many readers cause them few requests. */
   #backOffAnchors(monotonicMs: number): void {
     const full = this.#anchorsFull;
-    full.untilMs = monotonicMs + full.waitMs * (0.5 + this.#random.next() / 2 ** 32);
-    full.waitMs = Math.min(2 * full.waitMs, anchorsFullMs.longest);
+    full.untilMs = monotonicMs + full.backoff.next() * (0.5 + this.#random.next() / 2 ** 32);
   }
 
   #avoid(source: string, untilMs: number): void {
@@ -214,10 +205,9 @@ export class Following implements Broadcast {
   /** Polls an anchor directly while the lease is stale, since all followed sources may be Byzantine. */
   #pollAnchor(monotonicMs: number, isStale: boolean): readonly Ask[] {
     const poll = this.#anchorPoll;
-    if (!isStale) poll.waitMs = anchorEveryMs.first;
+    if (!isStale) poll.backoff.reset();
     if (!isStale || poll.dueMs > monotonicMs) return [];
-    poll.dueMs = monotonicMs + poll.waitMs * (0.5 + this.#random.next() / 2 ** 32);
-    poll.waitMs = Math.min(2 * poll.waitMs, anchorEveryMs.longest);
+    poll.dueMs = monotonicMs + poll.backoff.next() * (0.5 + this.#random.next() / 2 ** 32);
     const candidates = this.#anchors.filter(
       (source) => !this.#inFlight.has(source) && this.#isTrusted(source),
     );

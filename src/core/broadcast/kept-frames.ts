@@ -1,4 +1,4 @@
-import { type Author, assert, type Digest, limits } from "../base/index.ts";
+import { type Author, assert, BoundedSet, type Digest, limits } from "../base/index.ts";
 import { type RelayedFrame, relayedBytesMax } from "./relay-messages.ts";
 
 interface CachedFrame extends RelayedFrame {
@@ -17,7 +17,7 @@ const knownMax = 4096;
 interface WriterFrames {
   /** By digest, oldest first. */
   readonly frames: Map<Digest, CachedFrame>;
-  readonly known: Set<Digest>;
+  readonly known: BoundedSet<Digest>;
   bytes: number;
 }
 
@@ -51,13 +51,12 @@ export class KeptFrames {
     assert(frame.length <= relayedBytesMax, "a relayed frame fits the budget of its writer");
     const cache: WriterFrames = this.#byWriter.get(from) ?? {
       frames: new Map(),
-      known: new Set(),
+      known: new BoundedSet(knownMax, "oldest"),
       bytes: 0,
     };
     this.#byWriter.set(from, cache);
     if (cache.known.has(digest)) return;
     cache.known.add(digest);
-    for (const oldest of cache.known) if (cache.known.size > knownMax) cache.known.delete(oldest);
     cache.frames.set(digest, { ...relayed, frame: alone(frame), served: new Map() });
     cache.bytes += chargedBytes(frame);
     for (const [oldest, cached] of cache.frames) {

@@ -1,4 +1,4 @@
-import { assert, concatBytes, type Prng, type PublicKey, utf8 } from "../base/index.ts";
+import { assert, BoundedMap, concatBytes, type Prng, type PublicKey, utf8 } from "../base/index.ts";
 import { sha256Bytes } from "../crypto/index.ts";
 import { isCurrent, type MirrorRecord, type SignedRecord } from "./mirror-record.ts";
 
@@ -52,8 +52,8 @@ export class PeerView {
   #neighbours: readonly SignedRecord[] | undefined;
   /** Bound: `sparesMax` (48), each for an hour at most; a random one is evicted. */
   readonly #spares = new Map<PublicKey, SignedRecord>();
-  /** Dropped host → when, POSIX seconds. Bound: `goneMax` (256); the oldest is dropped. */
-  readonly #droppedAtS = new Map<PublicKey, number>();
+  /** Dropped host → when, POSIX seconds. */
+  readonly #droppedAtS = new BoundedMap<PublicKey, number>(droppedMax, "oldest");
   readonly #random: Prng;
   #secret: Uint8Array;
   readonly #isOther: (key: PublicKey) => boolean;
@@ -132,8 +132,6 @@ export class PeerView {
   drop(key: PublicKey, nowS: number): void {
     this.#droppedAtS.delete(key);
     this.#droppedAtS.set(key, nowS);
-    for (const oldest of this.#droppedAtS.keys())
-      if (this.#droppedAtS.size > droppedMax) this.#droppedAtS.delete(oldest);
     this.#spares.delete(key);
     this.#remove((record) => record.key === key);
     assert(this.get(key) === undefined, "a dropped host is forgotten");
@@ -176,10 +174,6 @@ export class PeerView {
     assert(
       known.every(({ key, madeS }) => madeS > (this.#droppedAtS.get(key) ?? 0)),
       "a dropped host returns only with a newer record",
-    );
-    assert(
-      this.#droppedAtS.size <= droppedMax,
-      "the dropped hosts that are remembered are bounded",
     );
   }
 

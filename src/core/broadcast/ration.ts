@@ -1,4 +1,4 @@
-import { assert, type Prng } from "../base/index.ts";
+import { assert, BoundedMap, type Prng } from "../base/index.ts";
 
 /** Requesters whose offers are remembered. The least recent one is evicted, and then gets new offers. */
 const requestersMax = 1024;
@@ -18,10 +18,10 @@ export class Ration {
   readonly #random: Prng;
   /** Piece → number of requesters it was offered to. */
   readonly #offerCounts: Uint8Array;
-  /** Requester → pieces offered to it. Bound: `requestersMax` (1024), each with the pieces of one update. */
-  readonly #offers = new Map<string, Set<number>>();
-  /** Origin → piece → number of requesters at that origin it was offered to. Bound: `originsMax` (64). */
-  readonly #origins = new Map<string, Uint8Array>();
+  /** Requester → pieces offered to it. */
+  readonly #offers = new BoundedMap<string, Set<number>>(requestersMax, "least-recent");
+  /** Origin → piece → number of requesters at that origin it was offered to. */
+  readonly #origins = new BoundedMap<string, Uint8Array>(originsMax, "least-recent");
   #sinceMs: number | undefined;
 
   /**
@@ -79,28 +79,20 @@ export class Ration {
       bytesLeft -= this.#sizes[piece] ?? 0;
     }
     assert(offered.size <= count, "only existing pieces are offered");
-    assert(this.#offers.size <= requestersMax, "the remembered requesters are bounded");
-    assert(this.#origins.size <= originsMax, "the remembered origins are bounded");
     return offered;
   }
 
   /** Returns the offers to a requester, and marks it as the most recent one. */
   #offeredTo(requester: string): Set<number> {
     const offered = this.#offers.get(requester) ?? new Set<number>();
-    this.#offers.delete(requester);
     this.#offers.set(requester, offered);
-    for (const oldest of this.#offers.keys())
-      if (this.#offers.size > requestersMax) this.#offers.delete(oldest);
     return offered;
   }
 
   /** Returns the counts of an origin, and marks it as the most recent one. */
   #countsAt(origin: string): Uint8Array {
     const counts = this.#origins.get(origin) ?? new Uint8Array(this.#offerCounts.length);
-    this.#origins.delete(origin);
     this.#origins.set(origin, counts);
-    for (const oldest of this.#origins.keys())
-      if (this.#origins.size > originsMax) this.#origins.delete(oldest);
     return counts;
   }
 }

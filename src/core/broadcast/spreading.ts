@@ -1,4 +1,11 @@
-import { type Author, assert, type Digest, type Prng, type Result } from "../base/index.ts";
+import {
+  type Author,
+  assert,
+  BoundedMap,
+  type Digest,
+  type Prng,
+  type Result,
+} from "../base/index.ts";
 import { faultsTolerated } from "../consensus/index.ts";
 import { sha256 } from "../crypto/index.ts";
 import { alone, KeptFrames } from "./kept-frames.ts";
@@ -79,7 +86,7 @@ export class Spreading {
    * Writer → its announced frames that have not arrived, oldest first. Bound: `expectedMax` (64) frames per linked
    * writer.
    */
-  readonly #expected = new Map<Author, Map<Digest, ExpectedFrame>>();
+  readonly #expected = new Map<Author, BoundedMap<Digest, ExpectedFrame>>();
   /**
    * Peer → the last frames that it relayed before their notices arrived. Bound: `earlyMax` (8) frames per linked
    * writer.
@@ -207,10 +214,10 @@ export class Spreading {
       );
       return this.#deliver(early, digest);
     }
-    const expected = this.#expected.get(from) ?? new Map<Digest, ExpectedFrame>();
+    const expected =
+      this.#expected.get(from) ?? new BoundedMap<Digest, ExpectedFrame>(expectedMax, "oldest");
     this.#expected.set(from, expected);
     if (!expected.has(digest)) expected.set(digest, { requests: 0, requestAtMs: atMs + transitMs });
-    for (const oldest of expected.keys()) if (expected.size > expectedMax) expected.delete(oldest);
     return noOutput;
   }
 

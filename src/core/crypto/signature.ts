@@ -4,7 +4,15 @@ import {
   sign as platformSign,
   verify as platformVerify,
 } from "node:crypto";
-import { assert, fromHex, isPublicKey, type PublicKey, toBase64, toHex } from "../base/index.ts";
+import {
+  assert,
+  BoundedMap,
+  fromHex,
+  isPublicKey,
+  type PublicKey,
+  toBase64,
+  toHex,
+} from "../base/index.ts";
 
 /** Makes Ed25519 signatures (RFC 8032) with one private key. */
 export interface Signer {
@@ -53,8 +61,7 @@ const importedKeysMax = 4096;
 
 /** Verifies Ed25519 signatures with the OpenSSL of the platform. It caches imported keys. */
 export class Ed25519Verifier implements Verifier {
-  /** Bound: `importedKeysMax` (4096) keys; cleared when full. */
-  readonly #keys = new Map<PublicKey, Key | null>();
+  readonly #keys = new BoundedMap<PublicKey, Key | null>(importedKeysMax, "all");
 
   /** Verifies by RFC 8032 §5.1.7, without the cofactor. It also refuses a key or an R of small order. */
   verify(key: PublicKey, message: Uint8Array, signature: Uint8Array): boolean {
@@ -68,10 +75,8 @@ export class Ed25519Verifier implements Verifier {
   #import(key: PublicKey): Key | null {
     let imported = this.#keys.get(key);
     if (imported === undefined) {
-      if (this.#keys.size >= importedKeysMax) this.#keys.clear();
       imported = isSoundKey(key) ? importPublicKey(key) : null;
       this.#keys.set(key, imported);
-      assert(this.#keys.size <= importedKeysMax, "the cache of keys is bounded");
     }
     return imported;
   }
