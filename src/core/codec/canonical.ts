@@ -80,7 +80,7 @@ export class Pieces {
   /** Reads the head of an array. Returns the number of values that follow. */
   array(): Result<number> {
     return this.#read(() => {
-      if (this.#tokenizer.done()) return fail("MALFORMED_CBOR", "the bytes end too early");
+      if (this.#tokenizer.done()) return fail("MALFORMED_CBOR", "the input is truncated");
       const { type, value } = this.#tokenizer.next();
       return type === Type.array ? ok(value as number) : notAllowed;
     });
@@ -118,7 +118,7 @@ export class Pieces {
 }
 
 const notAllowed = fail("MALFORMED_CBOR", "only arrays, integers, text, bytes, booleans and null");
-const trailingBytes = fail("MALFORMED_CBOR", "something stands behind the value");
+const trailingBytes = fail("MALFORMED_CBOR", "trailing bytes after the value");
 const notCanonical = fail("NOT_CANONICAL", "the bytes are not the canonical form");
 
 class TooManyItems extends Error {}
