@@ -2,11 +2,11 @@ import { pc } from "./lib/colours.ts";
 import { keepEvidence } from "./lib/context.ts";
 import { exitCodeOf, note } from "./lib/output.ts";
 
-/** What to do about an error that does not say so itself. */
+/** Returns advice for an error whose own message gives none. */
 function hintFor(error: unknown): string | undefined {
   const { code, address, port } = error as { code?: unknown; address?: string; port?: number };
   if (code === "EADDRINUSE")
-    return `another program listens on ${address}:${port}; choose another address with --listen`;
+    return `another program is listening on ${address}:${port}; choose another address with --listen`;
   const proxy = ["http_proxy", "https_proxy", "all_proxy"].find((name) => process.env[name]);
   if (code !== "NO_SERVER" || proxy === undefined) return undefined;
   return `smalti does not use ${proxy}: this machine must reach one of the hosts directly`;

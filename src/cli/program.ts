@@ -1,13 +1,13 @@
 import { Command, CommanderError } from "commander";
-// Not through the room's index.ts: see main.ts.
+// Bypasses the module's index.ts: see main.ts.
 import { version } from "../app/host/config/version.ts";
 import { exitCodes } from "./lib/exit-codes.ts";
 import { printable } from "./lib/printable.ts";
 import { redactSecrets } from "./lib/redact.ts";
 
 /**
- * Runs one command among the verbs that `define` adds. Sets the exit code of the process after help and usage errors, and
- * throws other failures.
+ * Runs one of the commands that `define` adds. Sets the process's exit code after help and usage errors, and throws
+ * other failures.
  */
 export async function parse(
   args: readonly string[],
@@ -15,7 +15,7 @@ export async function parse(
 ): Promise<void> {
   const program = new Command("smalti")
     .version(version)
-    // Usage errors repeat arguments, and those may be file names that somebody else chose.
+    // Usage errors repeat arguments, which may be file names from an untrusted source.
     .configureOutput({ writeErr: (text) => process.stderr.write(printable(redactSecrets(text))) })
     .enablePositionalOptions();
   define(program);
@@ -26,7 +26,7 @@ export async function parse(
   });
 }
 
-/** Makes usage errors throw, after one line that says where the help is. The help itself would hide the error. */
+/** Makes usage errors throw, after one line that points to the help. Printing the whole help would bury the error. */
 function onUsageErrors(command: Command, name: string): void {
   command.exitOverride().showHelpAfterError(`for help: ${name} --help`);
   for (const child of command.commands) onUsageErrors(child, `${name} ${child.name()}`);

@@ -8,7 +8,7 @@ export async function run(args: readonly string[]): Promise<void> {
     const module = moduleFor(args);
     await parse(args, module === undefined ? addOverview : await module.load());
   } catch (error) {
-    // Loaded only here: it needs most of the client, which help and usage errors do without.
+    // Imported lazily: it loads most of the client, which help and usage errors do not need.
     const { tellFailure } = await import("./failure.ts");
     process.exitCode = await tellFailure(error);
   }

@@ -20,18 +20,18 @@ import {
   type Waiting,
 } from "./waiting.ts";
 
-/** `smalti check`: whether the whole network keeps its promises at the moment. */
+/** `smalti check`: checks the current health of the whole network. */
 export function checkCommand(program: Command): void {
   withOutput(
     withTrust(
       program
         .command("check")
         .description(
-          "check the whole network: a quorum serves the newest state, and nothing waits for ever",
+          "check the network's health: a quorum serves the newest height, and no update is stuck",
         ),
     ),
   )
-    .option("--sample <n>", "random files that a quorum must have", natural, 20)
+    .option("--sample <n>", "number of random files to check for a quorum of copies", natural, 20)
     .action(check);
 }
 
@@ -40,96 +40,114 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   const head = await client.newestHead();
   const { height } = head;
   const { writers, quorum, faults } = trust.network;
-  const asked = settledReports(trust);
-  // It is awaited below.
-  asked.catch(() => undefined);
-  const heights = await servedHeights(trust);
-  const silent = heights.flatMap((one) => (one.height === undefined ? [one.name] : []));
-  const late = heights.flatMap((one) => (Number(one.height) < height ? [one.name] : []));
+  const pendingReports = settledReports(trust);
+  // Avoids an unhandled rejection until the promise is awaited below.
+  pendingReports.catch(() => undefined);
+  const heights = await fetchServedHeights(trust);
+  const unreachable = heights.flatMap((writer) =>
+    writer.height === undefined ? [writer.name] : [],
+  );
+  const lagging = heights.flatMap((writer) =>
+    Number(writer.height) < height ? [writer.name] : [],
+  );
   const problems: Reason[] = [];
-  const having = writers.length - silent.length - late.length;
-  if (having < quorum)
+  const upToDate = writers.length - unreachable.length - lagging.length;
+  if (upToDate < quorum)
     problems.push({
-      why: `state ${height} is served by ${having} of ${writers.length} writers, and ${quorum} should have it`,
-      ...(late.length === 0 ? {} : { next: `${late.join(", ")} still fetch it: smalti status` }),
+      why: `height ${height} is served by only ${upToDate} of ${writers.length} writers; ${quorum} are needed`,
+      ...(lagging.length === 0
+        ? {}
+        : { next: `${lagging.join(", ")}: still catching up; see: smalti status` }),
     });
-  if (silent.length > faults.f + faults.c)
-    problems.push({ why: "nothing new can be published until more writers answer" });
-  const waiting = await asked;
-  const servers = writers.flatMap(({ name, http }) => (silent.includes(name) ? [] : [http]));
+  if (unreachable.length > faults.f + faults.c)
+    problems.push({ why: "nothing new can be published until more writers respond" });
+  const waiting = await pendingReports;
+  const servers = writers.flatMap(({ name, http }) => (unreachable.includes(name) ? [] : [http]));
   const files = await holdersOf(client, head, { servers, sample: options.sample });
-  const findings = await lastingFindings({ network: trust.network, servers, enough: faults.f + 1 });
-  const notes = findings.filter(isNote).map(reasonOf);
-  problems.push(...findings.filter((one) => !isNote(one)).map(reasonOf));
+  const findings = await persistentFindings({
+    network: trust.network,
+    servers,
+    enough: faults.f + 1,
+  });
+  const notes = findings.filter(isNote).map(toReason);
+  problems.push(...findings.filter((finding) => !isNote(finding)).map(toReason));
   const skipped = await skipFindings(trust, servers);
   problems.push(...skipped.problems);
   notes.push(...skipped.notes);
-  problems.push(...files.flatMap((file) => lossOf(file, quorum)));
-  if (silent.length <= faults.f + faults.c) problems.push(...(await stuckIn(waiting, trust)));
-  problems.push(...(await obstructedIn(waiting, trust, findings)));
+  problems.push(...files.flatMap((file) => missingCopies(file, quorum)));
+  if (unreachable.length <= faults.f + faults.c)
+    problems.push(...(await deadlockedUpdates(waiting, trust)));
+  problems.push(...(await blockedUpdates(waiting, trust, findings)));
   if (options.output === "json")
-    sayJson({ ok: problems.length === 0, height, silent, problems, notes });
-  else tell({ height, silent, problems, notes });
+    sayJson({ ok: problems.length === 0, height, silent: unreachable, problems, notes });
+  else printResult({ height, silent: unreachable, problems, notes });
   if (problems.length > 0)
-    throw new CodedError("INCOMPLETE", "the network does not keep all of its promises now");
+    throw new CodedError("INCOMPLETE", "the check found problems in the network");
 }
 
 /** The height that each writer serves; `undefined` for one that does not respond. */
-function servedHeights({
+function fetchServedHeights({
   network,
 }: EpochTrust): Promise<readonly { readonly name: string; readonly height: number | undefined }[]> {
   return Promise.all(
     network.writers.map(async ({ name, http }) => {
-      const said = await askFields(`${http}/.smalti/status.json`, { timeoutMs: 1500 }).catch(
+      const status = await askFields(`${http}/.smalti/status.json`, { timeoutMs: 1500 }).catch(
         () => undefined,
       );
-      const { height: served } = said ?? {};
+      const { height: served } = status ?? {};
       return { name, height: Number.isSafeInteger(served) ? Number(served) : undefined };
     }),
   );
 }
 
-const reasonOf = ({ why, next }: Finding): Reason => ({ why, next });
+const toReason = ({ why, next }: Finding): Reason => ({ why, next });
 
-/** Time for key generation and resharing to end, and between two queries, milliseconds. */
+/** How long key generation and resharing may take to finish, and the poll interval, milliseconds. */
 const settleMs = { longest: 10_000, pause: 500 };
 
-/** What is wrong with keys and embargoes. Waits a little for what a new key or epoch explains. */
-async function lastingFindings(sources: Sources): Promise<readonly Finding[]> {
+/** Finds problems with threshold keys and embargoes. Waits briefly if a new key or a new epoch could explain them. */
+async function persistentFindings(sources: Sources): Promise<readonly Finding[]> {
   for (const endMs = performance.now() + settleMs.longest; ; await sleep(settleMs.pause)) {
     const findings = await secretFindings(sources);
-    const mayPass = findings.some(({ kind }) => kind === "not-received" || kind === "unfinished");
-    if (!mayPass || performance.now() > endMs) return findings;
+    const mayBeTransient = findings.some(
+      ({ kind }) => kind === "not-received" || kind === "unfinished",
+    );
+    if (!mayBeTransient || performance.now() > endMs) return findings;
   }
 }
 
-/** Whether a file is at too few writers. Those that did not answer may have it. */
-function lossOf({ path, has, lacks }: HeldFile, quorum: number): readonly Reason[] {
+/** Reports a file that too few writers store. Writers that did not respond may still have it. */
+function missingCopies({ path, has, lacks }: HeldFile, quorum: number): readonly Reason[] {
   if (lacks.length === 0 || has.length >= quorum) return [];
-  const why = `${path} is published, and only ${has.length} of ${has.length + lacks.length} writers have it`;
+  const why = `${path} is published, but only ${has.length} of ${has.length + lacks.length} writers have it`;
   const next =
     has.length === 0
-      ? "publish it again, unless a reader has it: smalti get"
-      : "the others fetch it; check again later";
+      ? "publish it again; if you have no copy, try to download it from a reader: smalti get"
+      : "the other writers are fetching it; check again later";
   return [{ why, next }];
 }
 
-/** What waits for ever, as far as the writers say. */
-async function stuckIn(waiting: Waiting, { network }: EpochTrust): Promise<readonly Reason[]> {
-  const told = [...waiting.writers.values()].filter((one) => one !== undefined).length;
+/** Finds the pending updates that cannot complete, according to the writers' reports. */
+async function deadlockedUpdates(
+  waiting: Waiting,
+  { network }: EpochTrust,
+): Promise<readonly Reason[]> {
+  const reportCount = [...waiting.writers.values()].filter((report) => report !== undefined).length;
   const problems: Reason[] =
-    told < network.quorum ? [{ why: "too few writers say what waits", next: "smalti status" }] : [];
-  for (const one of waiting.updates)
-    if (hopeOf(one, waiting) !== "some" && !(await isDone(one.id, network)))
+    reportCount < network.quorum
+      ? [{ why: "too few writers reported their pending updates", next: "smalti status" }]
+      : [];
+  for (const update of waiting.updates)
+    if (hopeOf(update, waiting) !== "some" && !(await isDone(update.id, network)))
       problems.push({
-        why: `an update of ${one.tree} waits for what nobody who answers has`,
-        next: `smalti why ${one.id.slice(0, 16)}`,
+        why: `an update of ${update.tree} needs content that no reachable writer has`,
+        next: `smalti why ${update.id.slice(0, 16)}`,
       });
   return problems;
 }
 
-/** The updates that a quorum holds, and that cannot appear all the same. */
-async function obstructedIn(
+/** Finds the updates that a quorum stores, but that cannot be published. */
+async function blockedUpdates(
   reported: Waiting,
   { network }: EpochTrust,
   findings: readonly Finding[],
@@ -143,19 +161,19 @@ async function obstructedIn(
   for (const update of waiting.updates) {
     if (!isStuck(update, waiting) || (await isDone(update.id, network))) continue;
     const { id, tree, embargo } = update;
-    const what =
+    const subjectText =
       embargo === undefined
         ? `update ${id.slice(0, 16)} of ${tree}`
         : `the release of ${embargoText({ id: embargo, tree })}`;
     for (const reason of obstaclesOf(update, waiting))
-      problems.push({ ...reason, why: `${what} is stuck: ${reason.why}` });
+      problems.push({ ...reason, why: `${subjectText} is stuck: ${reason.why}` });
   }
   return problems;
 }
 
-function tell({
+function printResult({
   height,
-  silent,
+  silent: unreachable,
   problems,
   notes,
 }: {
@@ -165,12 +183,12 @@ function tell({
   readonly notes: readonly Reason[];
 }): void {
   if (problems.length === 0)
-    say(`${pc.green("sound")}: a quorum serves state ${height}, and nothing waits for ever`);
+    say(`${pc.green("healthy")}: a quorum serves height ${height}, and no update is stuck`);
   for (const { why, next } of problems) {
     say(`${pc.red("problem")}: ${why}`);
     if (next !== undefined) say(`  ${next}`);
   }
   for (const { why, next } of notes) say(`${pc.yellow("note")}: ${why}\n  ${next}`);
-  if (silent.length > 0)
-    say(`no answer from ${silent.join(", ")}: nothing is known of what they have`);
+  if (unreachable.length > 0)
+    say(`no response from ${unreachable.join(", ")}: their content was not checked`);
 }

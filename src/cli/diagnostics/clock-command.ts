@@ -18,12 +18,12 @@ export function clockCommand(program: Command): void {
     withTrust(
       program
         .command("clock")
-        .description("compare the clocks of the writers and of this machine; sets none"),
+        .description("compare this machine's clock with the writers' clocks; no clock is changed"),
     ),
   )
     .option(
       "--report <file>",
-      "save the signed answers (RFC 10049): they prove which clocks disagree",
+      "save the signed responses (Roughtime, RFC 10049), which prove which clocks disagree",
     )
     .action(clock);
 }
@@ -34,53 +34,57 @@ async function clock(options: ClockOptions): Promise<void> {
   const { agreed, clocks, responses } = reading;
   if (options.report !== undefined)
     await writeFile(options.report, `${JSON.stringify({ responses }, undefined, 2)}\n`);
-  const spreadMs = spreadOf(clocks.filter((one) => !isWrong(one, reading)));
+  const spreadMs = clockSpreadMs(clocks.filter((hostClock) => !isWrong(hostClock, reading)));
   if (options.output === "json") sayJson({ agreed: agreed ?? null, spreadMs, clocks });
-  else tell(reading, spreadMs);
+  else printClocks(reading, spreadMs);
   if (agreed === undefined)
     throw new CodedError(
       "NO_QUORUM",
-      "too few writers tell the same time, so nobody can say what time it is",
+      "too few writers agree on the time; check that they are running and that their clocks are set",
     );
 }
 
-function tell(reading: ClockReading, spreadMs: number): void {
+function printClocks(reading: ClockReading, spreadMs: number): void {
   const { agreed, clocks } = reading;
   sayTable(
     ["clock", "ahead of this machine", ""],
-    clocks.map((one) => [
-      one.name,
-      one.offset === undefined ? "no answer" : offsetText(one.offset),
-      one.offset === undefined ? (one.problem ?? "") : isWrong(one, reading) ? pc.red("wrong") : "",
+    clocks.map((hostClock) => [
+      hostClock.name,
+      hostClock.offset === undefined ? "no response" : offsetText(hostClock.offset),
+      hostClock.offset === undefined
+        ? (hostClock.problem ?? "")
+        : isWrong(hostClock, reading)
+          ? pc.red("wrong")
+          : "",
     ]),
   );
   if (agreed === undefined) return;
   say(`precision: the clocks that agree are within ${secondsText(spreadMs)} of one another`);
-  const isRight = agreed.fromMs <= 0 && agreed.toMs >= 0;
+  const isAccurate = agreed.fromMs <= 0 && agreed.toMs >= 0;
   const aheadMs = (agreed.fromMs + agreed.toMs) / 2;
-  const by = `this machine is ${secondsText(Math.abs(aheadMs))} ${aheadMs > 0 ? "behind" : "ahead"}; set its clock`;
+  const skewText = `this machine is ${secondsText(Math.abs(aheadMs))} ${aheadMs > 0 ? "behind" : "ahead"}; set its clock`;
   const withinMs = (agreed.toMs - agreed.fromMs) / 2;
   say(
-    `accuracy: ${isRight ? `this machine is right within ${secondsText(withinMs)}` : pc.red(by)}`,
+    `accuracy: ${isAccurate ? `this machine is accurate to within ${secondsText(withinMs)}` : pc.red(skewText)}`,
   );
 }
 
-/** Whether a clock contradicts what the others agree on. */
+/** Whether a clock lies outside the interval that the others agree on. */
 function isWrong({ offset }: HostClock, { agreed }: ClockReading): boolean {
   if (offset === undefined || agreed === undefined) return false;
   return offset.toMs < agreed.fromMs || offset.fromMs > agreed.toMs;
 }
 
-function spreadOf(clocks: readonly HostClock[]): number {
-  const middles = clocks.flatMap(({ offset }) => (offset === undefined ? [] : [middleOf(offset)]));
+function clockSpreadMs(clocks: readonly HostClock[]): number {
+  const middles = clocks.flatMap(({ offset }) => (offset === undefined ? [] : [midpoint(offset)]));
   return middles.length === 0 ? 0 : Math.max(...middles) - Math.min(...middles);
 }
 
-const middleOf = ({ fromMs, toMs }: TimeInterval): number => (fromMs + toMs) / 2;
+const midpoint = ({ fromMs, toMs }: TimeInterval): number => (fromMs + toMs) / 2;
 const secondsText = (ms: number): string => `${(ms / 1000).toFixed(3)} s`;
 
 function offsetText(offset: TimeInterval): string {
-  const middle = middleOf(offset);
+  const middle = midpoint(offset);
   const within = (offset.toMs - offset.fromMs) / 2;
   return `${middle < 0 ? "−" : "+"}${secondsText(Math.abs(middle))} ± ${secondsText(within)}`;
 }

@@ -32,11 +32,11 @@ const embargoSchema = v.object({
 export type KeyRow = v.InferOutput<typeof keySchema>;
 export type EmbargoRow = v.InferOutput<typeof embargoSchema>;
 
-/** What the servers report about one threshold key or embargo. Nothing of it is verified. */
+/** What the servers report about one threshold key or embargo. None of it is verified. */
 export interface Reports<Row> {
-  /** One from each server that lists it. */
+  /** One row from each server that lists it. */
   readonly rows: readonly [Row, ...Row[]];
-  /** How many servers must report a fact, so that one of them is honest. */
+  /** How many servers must report a fact for at least one of them to be honest. */
   readonly enough: number;
 }
 
@@ -60,14 +60,14 @@ export function confirmedRow<Row>(
 export interface Sources {
   readonly network: Network;
   readonly servers: readonly string[];
-  /** How many of them must report a fact. Default: more than may lie. */
+  /** How many of them must report a fact. Default: `f + 1`, or all servers if there are fewer. */
   readonly enough?: number;
 }
 
 /** Time in which a server must respond, milliseconds. */
 const timeoutMs = 3000;
 
-async function reportsFrom<Row>(
+async function fetchReports<Row>(
   { network, servers, enough = Math.min(network.faults.f + 1, servers.length) }: Sources,
   list: {
     readonly path: string;
@@ -95,7 +95,7 @@ const embargoesSchema = v.object({
 
 /** The threshold keys that enough servers list. */
 export function keyReports(sources: Sources): Promise<readonly Reports<KeyRow>[]> {
-  return reportsFrom(sources, {
+  return fetchReports(sources, {
     path: "joint-keys",
     parse: (json) => v.parse(keysSchema, json).keys,
     idOf: ({ name, publicKey }) => `${name} ${publicKey}`,
@@ -104,7 +104,7 @@ export function keyReports(sources: Sources): Promise<readonly Reports<KeyRow>[]
 
 /** The embargoes that enough servers list. */
 export function embargoReports(sources: Sources): Promise<readonly Reports<EmbargoRow>[]> {
-  return reportsFrom(sources, {
+  return fetchReports(sources, {
     path: "embargoes",
     parse: (json) => v.parse(embargoesSchema, json).embargoes,
     idOf: ({ id, tree }) => `${id} ${tree}`,

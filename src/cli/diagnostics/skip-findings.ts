@@ -5,8 +5,8 @@ import type { Reason } from "./waiting.ts";
 
 /** A skip stays in the log forever. It counts as a problem for this long, and as a note afterwards. Milliseconds. */
 const recentMs = 86_400_000;
-/** Skips that are named one by one, the newest. */
-const namedMax = 5;
+/** How many of the newest skips are listed individually. */
+const listedMax = 5;
 
 const next =
   "this is a bug in smalti: report it with the error in a host's log, and upgrade once it is fixed";
@@ -22,19 +22,19 @@ export async function skipFindings(
   };
   await fetchSkips(servers, { trust, from: 0, onPage });
   const all = [...byLeaf.values()].sort((a, b) => b.leafIndex - a.leafIndex);
-  const named = all.slice(0, namedMax);
+  const listed = all.slice(0, listedMax);
   const isRecent = ({ skip }: ProvenSkip): boolean => skip.tsMs > Date.now() - recentMs;
-  const more = `execution skipped ${all.length - named.length} more parts of earlier batches`;
+  const more = `execution skipped ${all.length - listed.length} more parts of earlier batches`;
   return {
-    problems: named.filter(isRecent).map(reasonOf),
+    problems: listed.filter(isRecent).map(toReason),
     notes: [
-      ...named.filter((proven) => !isRecent(proven)).map(reasonOf),
-      ...(all.length > namedMax ? [{ why: more, next: "GET /.smalti/v1/skips lists them" }] : []),
+      ...listed.filter((proven) => !isRecent(proven)).map(toReason),
+      ...(all.length > listedMax ? [{ why: more, next: "GET /.smalti/v1/skips lists them" }] : []),
     ],
   };
 }
 
-function reasonOf(proven: ProvenSkip): Reason {
+function toReason(proven: ProvenSkip): Reason {
   const { commit, tsMs } = proven.skip;
   const when = new Date(tsMs).toISOString();
   return {

@@ -10,19 +10,19 @@ import {
 } from "../threshold-keys/signing-obstacles.ts";
 import { embargoCure } from "./secret-findings.ts";
 
-/** Why something waits, and who can end that. */
+/** Why something is pending, and the next step that resolves it. */
 export interface Reason {
   readonly why: string;
   readonly next?: string;
 }
 
-/** What was asked about, and the reasons why it waits. Without reasons, nothing waits. */
+/** The subject of a query, and the reasons why it is pending. Without reasons, it is not pending. */
 export interface Explained {
   readonly what: string;
   readonly reasons: readonly Reason[];
 }
 
-const update = v.object({
+const updateSchema = v.object({
   id: v.string(),
   tree: v.string(),
   publisher: v.string(),
@@ -38,28 +38,28 @@ const update = v.object({
   embargo: v.optional(v.string()),
   forbidden: v.optional(v.string()),
 });
-const report = v.object({ updates: v.array(update) });
-type Update = v.InferOutput<typeof update>;
-type Report = v.InferOutput<typeof report>;
+const reportSchema = v.object({ updates: v.array(updateSchema) });
+type Update = v.InferOutput<typeof updateSchema>;
+type Report = v.InferOutput<typeof reportSchema>;
 
-/** What the writers said. Those that gave no valid report have `undefined`. */
+/** The writers' reports of pending updates. A writer that sent no valid report maps to `undefined`. */
 export interface Waiting {
-  /** How many writers must hold an update. */
+  /** How many writers must store an update. */
   readonly needed: number;
-  /** What waits by the words of more writers than may lie. */
+  /** The pending updates that at least `f + 1` writers report. */
   readonly updates: readonly Ordered[];
   readonly writers: ReadonlyMap<string, Report | undefined>;
-  /** Writers that gave no report, but answer otherwise. */
+  /** Writers that sent no report, but respond to status requests. */
   readonly busy: ReadonlySet<string>;
-  /** What others say of writers that are in trouble. */
+  /** The other writers' opinions of writers that are suspected or dead. */
   readonly opinions: ReadonlyMap<string, string>;
-  /** Whether all of it held at one moment. Otherwise much is changing, and some may be over already. */
+  /** Whether the reports form a consistent snapshot. Otherwise the state is changing, and some waits may have ended. */
   readonly isSettled: boolean;
   /** Keys that cannot sign at present. Queried only if an update waits for signatures. */
   readonly unusableKeys?: readonly UnusableKey[];
 }
 
-/** What the order says of an update, the same on every host. */
+/** The part of a pending update that is replicated state, and so is the same on every host. */
 export type Ordered = Pick<
   Update,
   | "id"
@@ -73,38 +73,38 @@ export type Ordered = Pick<
   | "forbidden"
 >;
 
-/** Time in which a writer must tell its status, and what waits, milliseconds. */
+/** Timeouts of the requests for a writer's status and for its pending updates, milliseconds. */
 const timeoutMs = { status: 1500, report: 3000 };
 
-/** Asks the writers whose names are in `up`. */
-async function reports(
+/** Requests the reports of the writers whose names are in `up`. */
+async function fetchReports(
   { network }: EpochTrust,
   up: ReadonlySet<string>,
 ): Promise<Pick<Waiting, "updates" | "writers">> {
   const { writers, faults } = network;
-  const said = await Promise.all(
+  const results = await Promise.all(
     writers.map(async ({ name, http }) => {
       if (!up.has(name)) return [name, undefined] as const;
       const url = `${http}/.smalti/v1/waiting`;
       const json = await askJson<unknown>(url, { timeoutMs: timeoutMs.report }).catch(
         () => undefined,
       );
-      const read = v.safeParse(report, json);
-      return [name, read.success ? read.output : undefined] as const;
+      const parsed = v.safeParse(reportSchema, json);
+      return [name, parsed.success ? parsed.output : undefined] as const;
     }),
   );
-  const answers = said.flatMap(([, one]) => one ?? []);
-  if (answers.length <= faults.f)
+  const valid = results.flatMap(([, report]) => report ?? []);
+  if (valid.length <= faults.f)
     throw new CodedError(
       "NO_QUORUM",
-      `only ${answers.length} of ${writers.length} writers say what waits, and ${faults.f} may lie; try again, and see smalti status`,
+      `only ${valid.length} of ${writers.length} writers reported pending updates; at least ${faults.f + 1} are needed. Try again, or see: smalti status`,
     );
-  const updates = orderedIn(answers, faults.f + 1);
-  return { updates, writers: new Map(said) };
+  const updates = orderedIn(valid, faults.f + 1);
+  return { updates, writers: new Map(results) };
 }
 
-/** Returns the names of the writers that answer at all. */
-async function answering({ network }: EpochTrust): Promise<ReadonlySet<string>> {
+/** Returns the names of the writers that respond to a status request. Throws NO_SERVER if none does. */
+async function findResponsive({ network }: EpochTrust): Promise<ReadonlySet<string>> {
   const up = await Promise.all(
     network.writers.map(({ name, http }) =>
       askFields(`${http}/.smalti/status.json`, { timeoutMs: timeoutMs.status }).then(
@@ -114,32 +114,36 @@ async function answering({ network }: EpochTrust): Promise<ReadonlySet<string>> 
     ),
   );
   if (up.flat().length > 0) return new Set(up.flat());
-  throw new CodedError("NO_SERVER", "no writer answers, so nothing new can be published");
+  throw new CodedError(
+    "NO_SERVER",
+    "no writer responds, so nothing new can be published; see: smalti status",
+  );
 }
 
-/** Returns what at least `enough` reports say of the order. */
-export function orderedIn(answers: readonly Report[], enough: number): readonly Ordered[] {
-  const alike = new Map<string, Update[]>();
-  for (const { updates } of answers)
-    for (const one of new Map(updates.map((each) => [each.id, each])).values()) {
-      const key = JSON.stringify([one.id, one.tree, one.publisher, one.acceptedMs]);
-      alike.set(key, [...(alike.get(key) ?? []), one]);
+/** Returns the pending updates, with the facts that at least `enough` reports agree on. */
+export function orderedIn(valid: readonly Report[], enough: number): readonly Ordered[] {
+  const rowsByUpdate = new Map<string, Update[]>();
+  for (const { updates } of valid)
+    for (const update of new Map(updates.map((row) => [row.id, row])).values()) {
+      const key = JSON.stringify([update.id, update.tree, update.publisher, update.acceptedMs]);
+      rowsByUpdate.set(key, [...(rowsByUpdate.get(key) ?? []), update]);
     }
-  return [...alike.values()].flatMap((rows) => {
+  return [...rowsByUpdate.values()].flatMap((rows) => {
     const [first] = rows;
     if (first === undefined || rows.length < enough) return [];
     const names = new Set(rows.flatMap(({ heldBy }) => heldBy));
-    const says = (name: string): number => rows.filter((row) => row.heldBy.includes(name)).length;
-    const heldBy = [...names].filter((name) => says(name) >= enough).sort();
+    const countHolding = (name: string): number =>
+      rows.filter((row) => row.heldBy.includes(name)).length;
+    const heldBy = [...names].filter((name) => countHolding(name) >= enough).sort();
     const missing = rows.map((row) => row.missingApprovals).sort((a, b) => a - b);
     const { unsigned: _, embargo: _embargo, forbidden: _forbidden, ...rest } = first;
     const missingApprovals = missing[enough - 1] ?? 0;
-    return [{ ...rest, heldBy, missingApprovals, ...confirmedIn(rows, enough) }];
+    return [{ ...rest, heldBy, missingApprovals, ...confirmedFacts(rows, enough) }];
   });
 }
 
-/** The optional facts about an update that `enough` of its rows have alike. */
-function confirmedIn(
+/** The optional facts about an update on which `enough` of its rows agree. */
+function confirmedFacts(
   rows: readonly Update[],
   enough: number,
 ): Pick<Update, "unsigned" | "embargo" | "forbidden"> {
@@ -159,20 +163,20 @@ function confirmedIn(
   };
 }
 
-const opinions = v.object({
+const opinionsSchema = v.object({
   reasons: v.array(v.object({ about: v.string(), opinion: v.string(), explained: v.string() })),
 });
 
-/** Asks any host what the writers think of one another. */
-async function opinionsOf(
+/** Requests the writers' opinions of one another from any one of them. */
+async function fetchOpinions(
   writers: readonly { readonly http: string }[],
 ): Promise<ReadonlyMap<string, string>> {
-  const { answer } = await askAny(
+  const { answer: response } = await askAny(
     writers.map(({ http }) => http),
     (server, signal) => askJson<unknown>(`${server}/.smalti/opinions.json`, { signal }),
   ).catch(() => ({ answer: undefined }));
-  const read = v.safeParse(opinions, answer);
-  const rows = read.success ? read.output.reasons : [];
+  const parsed = v.safeParse(opinionsSchema, response);
+  const rows = parsed.success ? parsed.output.reasons : [];
   return new Map(
     rows.flatMap(({ about, opinion, explained }) =>
       opinion === "ok" ? [] : [[about, explained] as const],
@@ -180,101 +184,114 @@ async function opinionsOf(
   );
 }
 
-/** Rounds of questions until two say the same. */
+/** Maximum number of request rounds while waiting for two consecutive rounds to agree. */
 const roundsMax = 5;
 
 /**
- * Asks until two rounds agree on what waits, and for what. Every report begins after its question, so all of it waited at
- * the moment between the two rounds: facts of different moments could show a wait that never was.
+ * Collects the writers' reports until two consecutive rounds agree on what is pending, and why. Every report is made
+ * after its request was sent, so all these waits existed at the moment between the two rounds. Facts from different
+ * moments could show a phantom deadlock.
  */
 export async function settledReports(trust: EpochTrust): Promise<Waiting> {
   const { writers, quorum } = trust.network;
-  const up = await answering(trust);
-  let now = await reports(trust, up);
+  const up = await findResponsive(trust);
+  let latest = await fetchReports(trust, up);
   let isSettled = false;
   for (let round = 1; round < roundsMax && !isSettled; round++) {
-    const before = waitsIn(now);
-    now = await reports(trust, up);
-    isSettled = waitsIn(now) === before;
+    const before = waitsKey(latest);
+    latest = await fetchReports(trust, up);
+    isSettled = waitsKey(latest) === before;
   }
-  const known = up.size === writers.length ? undefined : await opinionsOf(writers);
-  const busy = new Set([...up].filter((name) => now.writers.get(name) === undefined));
-  const waiting = { ...now, needed: quorum, busy, opinions: known ?? new Map(), isSettled };
-  if (now.updates.every(({ unsigned }) => unsigned === undefined)) return waiting;
+  const opinions = up.size === writers.length ? undefined : await fetchOpinions(writers);
+  const busy = new Set([...up].filter((name) => latest.writers.get(name) === undefined));
+  const waiting = { ...latest, needed: quorum, busy, opinions: opinions ?? new Map(), isSettled };
+  if (latest.updates.every(({ unsigned }) => unsigned === undefined)) return waiting;
   const servers = writers.flatMap(({ name, http }) => (up.has(name) ? [http] : []));
   const rules = await certifiedRules(trust, servers).catch(() => []);
   return { ...waiting, unusableKeys: await unusableKeys(rules, trust, servers) };
 }
 
-function waitsIn({ writers }: Pick<Waiting, "writers">): string {
-  const all = [...writers].map(([name, said]) => [
+function waitsKey({ writers }: Pick<Waiting, "writers">): string {
+  const all = [...writers].map(([name, report]) => [
     name,
-    said?.updates.map(({ id, heldBy, missingApprovals, lacks }) => [
-      ...[id, heldBy, missingApprovals, lacks?.digest],
+    report?.updates.map(({ id, heldBy, missingApprovals, lacks }) => [
+      id,
+      heldBy,
+      missingApprovals,
+      lacks?.digest,
     ]),
   ]);
   return JSON.stringify(all);
 }
 
 /**
- * Who can end the wait of an update for its content. It waits for some of the writers, and each of them for any other one
- * that has what it lacks. Only writers that are silent now may know more.
+ * Deadlock detection for an update that waits for its content. The update waits for some of the writers, and each of
+ * those waits for any writer that has the content it lacks. Returns `some` if a reachable writer can end the wait,
+ * `silent` if only an unreachable one might, and `none` if no writer can.
  */
-export function hopeOf(one: Ordered, waiting: Waiting): "some" | "silent" | "none" {
+export function hopeOf(update: Ordered, waiting: Waiting): "some" | "silent" | "none" {
   const { needed, writers, busy } = waiting;
-  const missing = needed - one.heldBy.length;
-  const others = [...writers.keys()].filter((name) => !one.heldBy.includes(name));
-  const silent = [...writers].flatMap(([name, said]) =>
-    said === undefined && !busy.has(name) ? [name] : [],
+  const missing = needed - update.heldBy.length;
+  const others = [...writers.keys()].filter((name) => !update.heldBy.includes(name));
+  const unreachable = [...writers].flatMap(([name, report]) =>
+    report === undefined && !busy.has(name) ? [name] : [],
   );
   const isDeadlocked = (mayReturn: boolean): boolean => {
-    const waits = new Map<string, Wait>([[one.id, { needs: missing, of: others }]]);
-    for (const name of silent) if (!mayReturn) waits.set(name, { needs: 1, of: [] });
+    const waits = new Map<string, Wait>([[update.id, { needs: missing, of: others }]]);
+    for (const name of unreachable) if (!mayReturn) waits.set(name, { needs: 1, of: [] });
     for (const name of others) {
-      const lacks = rowOf(one, writers.get(name))?.lacks;
+      const lacks = findRow(update, writers.get(name))?.lacks;
       if (lacks === undefined) continue;
-      // A writer can give what it has, whatever it waits for itself.
-      const having = sourcesOf(one, lacks.digest, waiting).map((source) => `content of ${source}`);
-      waits.set(name, { needs: 1, of: [...having, ...silent] });
+      // A writer can serve the content that it has, even while it waits for other content.
+      const providers = writersWithBlob(update, lacks.digest, waiting).map(
+        (source) => `content of ${source}`,
+      );
+      waits.set(name, { needs: 1, of: [...providers, ...unreachable] });
     }
-    return missing > 0 && stuckAmong(waits).has(one.id);
+    return missing > 0 && stuckAmong(waits).has(update.id);
   };
   return isDeadlocked(true) ? "none" : isDeadlocked(false) ? "silent" : "some";
 }
 
-const rowOf = ({ id }: Ordered, said: Report | undefined): Update | undefined =>
-  said?.updates.find((other) => other.id === id);
+const findRow = ({ id }: Ordered, report: Report | undefined): Update | undefined =>
+  report?.updates.find((other) => other.id === id);
 
-/** Writers that have some content of an update, as far as they say: each names only the first that it lacks. */
-function sourcesOf(one: Ordered, digest: string, { writers, busy }: Waiting): readonly string[] {
-  return [...writers].flatMap(([name, said]) => {
-    const own = rowOf(one, said);
+/** The writers that appear to have a blob of an update. Each report names only the first blob that its writer lacks. */
+function writersWithBlob(
+  update: Ordered,
+  digest: string,
+  { writers, busy }: Waiting,
+): readonly string[] {
+  return [...writers].flatMap(([name, report]) => {
+    const own = findRow(update, report);
     return busy.has(name) || (own !== undefined && own.lacks?.digest !== digest) ? [name] : [];
   });
 }
 
-/** Says what an update waits for. */
-export function aboutUpdate(one: Ordered, waiting: Waiting): Explained {
+/** Explains what an update is waiting for. */
+export function aboutUpdate(update: Ordered, waiting: Waiting): Explained {
   const { needed } = waiting;
-  const { id, tree, publisher, heldBy, missingApprovals } = one;
+  const { id, tree, publisher, heldBy, missingApprovals } = update;
   const reasons: Reason[] = [];
   if (missingApprovals > 0)
     reasons.push({
       why: `for the signatures of ${missingApprovals} more publishers`,
       next: `smalti publisher approve ${id.slice(0, 16)} --key FILE`,
     });
-  if (heldBy.length < needed) reasons.push(...aboutHolders(one, waiting));
-  if (one.unsigned !== undefined) reasons.push(...aboutSigners(one, waiting));
-  const prefix = isStuck(one, waiting) ? "it is stuck: " : "";
-  for (const reason of obstaclesOf(one, waiting))
+  if (heldBy.length < needed) reasons.push(...explainReplication(update, waiting));
+  if (update.unsigned !== undefined) reasons.push(...explainSigning(update, waiting));
+  const prefix = isStuck(update, waiting) ? "it is stuck: " : "";
+  for (const reason of obstaclesOf(update, waiting))
     reasons.push({ ...reason, why: prefix + reason.why });
-  const how =
-    one.embargo === undefined ? "accepted" : `released by embargo ${one.embargo.slice(0, 16)}`;
-  const what = `update ${id.slice(0, 16)} of ${tree} by ${publisher.slice(0, 16)} is ${how}`;
+  const origin =
+    update.embargo === undefined
+      ? "accepted"
+      : `released by embargo ${update.embargo.slice(0, 16)}`;
+  const what = `update ${id.slice(0, 16)} of ${tree} by ${publisher.slice(0, 16)} is ${origin}`;
   return { what, reasons };
 }
 
-/** Whether an update does not appear until somebody acts. With a timeout for its signatures, it appears in the end. */
+/** Whether an update needs manual action to be published. With a signing timeout, it is published eventually. */
 export function isStuck(update: Ordered, waiting: Waiting): boolean {
   return !hasTimeout(update) && obstaclesOf(update, waiting).length > 0;
 }
@@ -282,7 +299,7 @@ export function isStuck(update: Ordered, waiting: Waiting): boolean {
 const hasTimeout = ({ forbidden, unsigned }: Ordered): boolean =>
   forbidden === undefined && unsigned?.untilMs !== undefined;
 
-/** Why an update cannot appear as it is until somebody acts, although the writers hold it. */
+/** The obstacles that keep an update from being published although the writers store it. Each needs manual action. */
 export function obstaclesOf(
   update: Ordered,
   { unusableKeys: keys = [] }: Waiting,
@@ -298,82 +315,89 @@ export function obstaclesOf(
   if (unsigned?.problem !== undefined)
     obstacles.push({
       why: `the writers cannot sign its files: ${unsigned.problem}`,
-      next: `${withdraw}let it appear unsigned: smalti key unsign NAME PATTERN --sign-with FILE (see smalti key ls)`,
+      next: `${withdraw}publish it unsigned: smalti key unsign NAME PATTERN --sign-with FILE (see smalti key ls)`,
     });
   if (unsigned !== undefined) obstacles.push(...keys.filter((key) => key.tree === tree));
   return obstacles.map(({ why, next }) => ({ why, next }));
 }
 
 /** Why the writers have not signed the files of an update yet. */
-function aboutSigners(update: Ordered, waiting: Waiting): readonly Reason[] {
+function explainSigning(update: Ordered, waiting: Waiting): readonly Reason[] {
   const { id, unsigned } = update;
   const { writers } = waiting;
   const { untilMs } = unsigned ?? {};
-  const end = untilMs === undefined ? "" : `, at most until ${new Date(untilMs).toISOString()}`;
-  const problems = [...writers].flatMap(([name, said]) => {
-    const problem = said?.updates.find((other) => other.id === id)?.unsigned?.problem;
-    // What enough writers report is an obstacle of its own.
+  const deadlineText =
+    untilMs === undefined ? "" : `, at most until ${new Date(untilMs).toISOString()}`;
+  const problems = [...writers].flatMap(([name, report]) => {
+    const problem = report?.updates.find((other) => other.id === id)?.unsigned?.problem;
+    // A problem that enough writers report is listed separately, as an obstacle.
     return problem === undefined || problem === unsigned?.problem
       ? []
       : [{ why: `${name}: ${problem}` }];
   });
-  const why = `until the writers have signed its files${end}`;
+  const why = `until the writers have signed its files${deadlineText}`;
   if (obstaclesOf(update, waiting).length > 0) return [{ why }, ...problems];
-  return [
-    { why, next: "see whether the present writers have the key: smalti key ls" },
-    ...problems,
-  ];
+  return [{ why, next: "check that the current writers have the key: smalti key ls" }, ...problems];
 }
 
-function aboutHolders(one: Ordered, waiting: Waiting): readonly Reason[] {
+function explainReplication(update: Ordered, waiting: Waiting): readonly Reason[] {
   const { needed, writers } = waiting;
-  const { heldBy } = one;
-  const by =
+  const { heldBy } = update;
+  const holdersText =
     heldBy.length === 0
-      ? "none does"
-      : `${heldBy.join(", ")} ${heldBy.length === 1 ? "does" : "do"}`;
+      ? "none has it yet"
+      : `${heldBy.join(", ")} ${heldBy.length === 1 ? "has" : "have"} it`;
   const others = [...writers].filter(([name]) => !heldBy.includes(name));
-  const end = {
+  const deadlock = {
     some: [],
-    silent: [{ why: "only writers that do not answer can end this" }],
-    none: [{ why: "nobody can end this", next: "publish it again" }],
-  }[hopeOf(one, waiting)];
+    silent: [{ why: "only the unreachable writers may have the missing content" }],
+    none: [
+      {
+        why: "no writer has the missing content, so the update cannot complete",
+        next: "publish it again",
+      },
+    ],
+  }[hopeOf(update, waiting)];
   return [
-    { why: `until ${needed - heldBy.length} more of the writers hold all of it; ${by}` },
-    ...others.map(([name, said]) => aboutWriter(name, said, { one, waiting })),
-    ...end,
+    {
+      why: `until ${needed - heldBy.length} more of the writers store all of its content; ${holdersText}`,
+    },
+    ...others.map(([name, report]) => explainWriter(name, report, { update, waiting })),
+    ...deadlock,
   ];
 }
 
-function aboutSilent(name: string, opinion: string | undefined): Reason {
-  const why = `${name} does not answer${opinion === undefined ? "" : `: ${opinion}`}`;
-  return { why, next: `start it again, or: smalti member replace ${name} REQUEST` };
+function explainUnreachable(name: string, opinion: string | undefined): Reason {
+  const why = `${name} does not respond${opinion === undefined ? "" : `: ${opinion}`}`;
+  return { why, next: `restart it, or replace it: smalti member replace ${name} REQUEST` };
 }
 
-/** Why a writer does not hold an update yet. */
-function aboutWriter(
+/** Explains why a writer does not store an update yet. */
+function explainWriter(
   name: string,
-  said: Report | undefined,
-  { one, waiting }: { readonly one: Ordered; readonly waiting: Waiting },
+  report: Report | undefined,
+  { update, waiting }: { readonly update: Ordered; readonly waiting: Waiting },
 ): Reason {
-  if (waiting.busy.has(name)) return { why: `${name} is too busy to say what it lacks` };
-  if (said === undefined) return aboutSilent(name, waiting.opinions.get(name));
-  const own = rowOf(one, said);
-  if (own === undefined) return { why: `${name} is behind, and has not heard of it yet` };
+  if (waiting.busy.has(name)) return { why: `${name} is too busy to report what it is missing` };
+  if (report === undefined) return explainUnreachable(name, waiting.opinions.get(name));
+  const own = findRow(update, report);
+  if (own === undefined) return { why: `${name} is lagging, and has not received the update yet` };
   const { lacks, witness } = own;
   if (lacks !== undefined) {
-    const what = lacks.path ?? "the list of changes";
-    const by = sourcesOf(one, lacks.digest, waiting);
-    const why = `${name} lacks ${what}`;
-    return by.length > 0
-      ? { why: `${why}; it fetches from ${by.join(", ")}` }
-      : { why: `${why}, and so does every writer that answers` };
+    const what = lacks.path ?? "the change list";
+    const sources = writersWithBlob(update, lacks.digest, waiting);
+    const why = `${name} is missing ${what}`;
+    return sources.length > 0
+      ? { why: `${why}; fetching it from ${sources.join(", ")}` }
+      : { why: `${why}, and so is every reachable writer` };
   }
   if (witness !== undefined && witness.state !== "seen")
     return {
       why: `${name} has not seen the same content at its source: ${witness.detail || witness.state}`,
     };
   return own.isCompared
-    ? { why: `${name} has all of it, and is about to say so` }
-    : { why: `${name} is at work; too much waits to say what it still lacks` };
+    ? { why: `${name} has all content, and is about to confirm that` }
+    : {
+        why: `${name} is working on it; too many updates are pending to report what it is missing`,
+      };
 }

@@ -34,7 +34,10 @@ interface AgreeFlags extends GenesisFlags, CeremonyFlags, CommonOptions {
   readonly writer: string;
 }
 
-/** `smalti genesis agree`: all operators make the genesis together, and nobody has to trust another one. */
+/**
+ * `smalti genesis agree`: the genesis ceremony. All operators create the genesis together, without trusting one
+ * another.
+ */
 export function agreeCommand(genesis: Command): void {
   withCeremony(
     withGenesis(
@@ -42,16 +45,16 @@ export function agreeCommand(genesis: Command): void {
         genesis
           .command("agree")
           .description(
-            "make a genesis together with the other operators, who run this at the same time: all get the same file, or learn who cheated",
+            "create a genesis in a ceremony that all operators run at the same time; all get the same file, or learn who misbehaved",
           ),
       ),
     ).requiredOption(
       "--writer <json-file>",
-      "this writer's entry, as smalti init -o json prints it",
+      "file with this writer's entry, as printed by smalti init -o json",
     ),
     {
       others:
-        "each other operator: node key of the writer (smalti show-node-id), and where its command listens",
+        "for each other operator: the writer's node key (smalti show-node-id), and the URL of its --listen address",
       isNeeded: true,
     },
   ).action(agree);
@@ -59,7 +62,7 @@ export function agreeCommand(genesis: Command): void {
 
 async function agree(options: AgreeFlags): Promise<void> {
   const entry = await entryIn(options.writer);
-  const keys = await keysOf(options, entry);
+  const keys = await loadWriterKeys(options, entry);
   const { name, consensus, rule = "", threshold = 0, epoch } = options;
   const { embargoes = false, jointKeys = false } = options;
   const administrators = (options.administrator ?? []).map(publicKeyIn).sort();
@@ -70,9 +73,10 @@ async function agree(options: AgreeFlags): Promise<void> {
   const rules = protocol === protocolVersions.oldest ? { embargoes, jointKeys } : { protocol };
   const agreed = await holdCeremony({
     plan: { ...plan, ...rules },
-    ...{ signer: keys.node, verifier },
+    signer: keys.node,
+    verifier,
     ...ceremonyOf(options, entry.nodeKey),
-    // Only who has all three keys can name them, and only for this ceremony.
+    // The signatures prove possession of all three keys, and are valid for this ceremony only.
     value: (ceremony) => {
       const request = formatJoinRequest(ceremony, signJoinRequest(ceremony, entry, keys));
       const value = Buffer.from(JSON.stringify(JSON.parse(request)));
@@ -80,14 +84,14 @@ async function agree(options: AgreeFlags): Promise<void> {
       throw new ConfigError("USAGE", `${options.writer} is longer than ${valueBytesMax} bytes`);
     },
   });
-  const writers = await writersIn(agreed, { verifier, out: options.out });
+  const writers = await collectWriters(agreed, { verifier, out: options.out });
   await writeGenesis(writers, options.at, { ...options, administrator: administrators });
   const { group } = await loadGenesis(options.out);
   say(`all agreed after ${agreed.rounds} rounds; the network's identity is ${group}`);
 }
 
 /** Loads the keys that an entry names. Throws KEY_*, USAGE. */
-async function keysOf(
+async function loadWriterKeys(
   options: AgreeFlags,
   { nodeKey, blockKey, cosignKey }: Member,
 ): Promise<Readonly<Record<"node" | "block" | "cosign", Signer>>> {
@@ -96,7 +100,10 @@ async function keysOf(
     const file = join(keysDirectory, `${role}.json`);
     const loaded = await loadKeyFile(file, role);
     if (loaded.publicKey === key) return loaded;
-    throw new ConfigError("USAGE", `${options.writer} is not the entry of the writer with ${file}`);
+    throw new ConfigError(
+      "USAGE",
+      `${options.writer} does not match the key in ${file}; check --writer and --home`,
+    );
   };
   const [node, block, cosign] = await Promise.all([
     load("node", nodeKey),
@@ -106,41 +113,52 @@ async function keysOf(
   return { node: node.signer, block: block.signer, cosign: cosign.signer };
 }
 
-interface Judging {
+interface EntryCheckOptions {
   readonly verifier: Ed25519Verifier;
-  /** Proofs are saved beside this file. */
+  /** Proofs are saved next to this file. */
   readonly out: string;
 }
 
-/** Returns the entries of all writers. Throws NO_AGREEMENT if somebody has none, after it saved proofs of lies. */
-async function writersIn(agreed: Agreed, by: Judging): Promise<readonly Member[]> {
+/**
+ * Returns the entries of all writers. Saves proofs of equivocation, then throws NO_AGREEMENT if an entry is missing or
+ * conflicts.
+ */
+async function collectWriters(
+  agreed: Agreed,
+  options: EntryCheckOptions,
+): Promise<readonly Member[]> {
   const { decisions, ceremony } = agreed;
   const writers: Member[] = [];
   const problems: string[] = [];
-  for (const [key, { value, said }] of decisions) {
-    const entry = entryOf(value, { key, ceremony, verifier: by.verifier });
+  for (const [key, { value, said: signedValues }] of decisions) {
+    const entry = parseEntry(value, { key, ceremony, verifier: options.verifier });
     if (typeof entry !== "string") writers.push(entry);
-    if (said.length > 1)
-      problems.push(`${key} signed two entries: ${await saveProof(key, { said, ceremony }, by)}`);
+    if (signedValues.length > 1)
+      problems.push(
+        `${key} signed two entries: ${await saveProof(key, { said: signedValues, ceremony }, options)}`,
+      );
     else if (typeof entry === "string") problems.push(`${key} ${entry}`);
   }
-  problems.push(...conflictsOf(writers));
-  if (writers.length < decisions.size || conflictsOf(writers).length > 0)
-    throw new CodedError("NO_AGREEMENT", `there is no genesis\n  ${problems.join("\n  ")}`);
+  problems.push(...findConflicts(writers));
+  if (writers.length < decisions.size || findConflicts(writers).length > 0)
+    throw new CodedError(
+      "NO_AGREEMENT",
+      `the ceremony failed, and no genesis was written\n  ${problems.join("\n  ")}`,
+    );
   for (const problem of problems) note(`smalti: ${problem}`);
   return writers;
 }
 
 /** Returns the entry of a writer, or why it has none. */
-function entryOf(
+function parseEntry(
   value: Uint8Array | undefined,
   {
     key,
     ceremony,
     verifier,
-  }: Pick<Agreed, "ceremony"> & { key: string } & Pick<Judging, "verifier">,
+  }: Pick<Agreed, "ceremony"> & { key: string } & Pick<EntryCheckOptions, "verifier">,
 ): Member | string {
-  if (value === undefined) return "was not heard by enough others";
+  if (value === undefined) return "did not reach enough of the other operators";
   try {
     const request = parseJoinRequest(Buffer.from(value).toString(), key);
     const { member } = request;
@@ -148,38 +166,47 @@ function entryOf(
       return "sent an entry that its keys did not sign";
     refuseUnreachable(member.name, member.http, member.address);
     const fault = addressFault(member) ?? memberFault(member);
-    return fault === undefined ? member : `has a wrong address: ${fault}`;
+    return fault === undefined ? member : `has an invalid address: ${fault}`;
   } catch (error) {
     return `sent no valid entry: ${error instanceof Error ? error.message : String(error)}`;
   }
 }
 
-/** Names that two writers claim. Nobody can tell whose they are, but the operators know one another. */
-function conflictsOf(writers: readonly Member[]): readonly string[] {
-  return writers.flatMap((one, i) =>
+/**
+ * Finds names and addresses that two writers claim. Only the operators, who know one another, can resolve such a
+ * conflict.
+ */
+function findConflicts(writers: readonly Member[]): readonly string[] {
+  return writers.flatMap((writer, i) =>
     writers
       .slice(i + 1)
       .flatMap((other) =>
         (["name", "http", "address"] as const)
-          .filter((what) => one[what] === other[what])
-          .map((what) => `${one.nodeKey} and ${other.nodeKey} have the same ${what}: ${one[what]}`),
+          .filter((field) => writer[field] === other[field])
+          .map(
+            (field) =>
+              `${writer.nodeKey} and ${other.nodeKey} have the same ${field}: ${writer[field]}`,
+          ),
       ),
   );
 }
 
 async function saveProof(
   key: string,
-  { said, ceremony }: { readonly said: readonly SignedValue[]; readonly ceremony: string },
-  { out }: Pick<Judging, "out">,
+  {
+    said: signedValues,
+    ceremony,
+  }: { readonly said: readonly SignedValue[]; readonly ceremony: string },
+  { out }: Pick<EntryCheckOptions, "out">,
 ): Promise<string> {
   const file = resolve(`${out}.${key.slice(0, 16)}.proof`);
-  const signed = said.map(({ bytes, signature }) => ({
+  const signed = signedValues.map(({ bytes, signature }) => ({
     said: toBase64(bytes),
     signature: toBase64(signature),
   }));
   await writeFile(
     file,
-    `${JSON.stringify({ ceremony, key, sender: said[0]?.sender, signed }, undefined, 2)}\n`,
+    `${JSON.stringify({ ceremony, key, sender: signedValues[0]?.sender, signed }, undefined, 2)}\n`,
   );
   return file;
 }

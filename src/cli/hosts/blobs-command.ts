@@ -13,20 +13,20 @@ type Report = Pick<BlobsReport, "in"> & Partial<BlobsReport>;
 export function blobsCommand(program: Command): void {
   const blobs = program
     .command("blobs")
-    .description("content of the running host: on the disk or in a bucket");
+    .description("show or move the running host's content store: local disk or S3 bucket");
   withOutput(
     withHome(
       blobs
         .command("show")
         .description("show what is in the bucket, and what is still to be moved"),
     ),
-  ).action(async (options: CommonOptions) => tell(await ask(options), options));
+  ).action(async (options: CommonOptions) => printReport(await requestReport(options), options));
   withOutput(
     withHome(
       blobs
         .command("migrate")
         .description(
-          "move all content to the bucket of [blobs] s3, or back to the disk, while the host runs",
+          "move all content to the bucket in the [blobs] s3 setting, or back to disk, while the host runs",
         ),
     ),
   )
@@ -34,42 +34,42 @@ export function blobsCommand(program: Command): void {
     .action(migrate);
 }
 
-async function ask(options: CommonOptions, target?: string): Promise<Report> {
+async function requestReport(options: CommonOptions, target?: string): Promise<Report> {
   const { admin } = await loadConfig(homeDirectory(options));
-  const order = {
+  const post = {
     method: "POST" as const,
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ in: target }),
   };
-  return askJson<Report>(`http://${admin.listen}/blobs`, target === undefined ? {} : order);
+  return askJson<Report>(`http://${admin.listen}/blobs`, target === undefined ? {} : post);
 }
 
-async function migrate(where: string, options: CommonOptions): Promise<void> {
-  let report = await ask(options, where);
+async function migrate(destination: string, options: CommonOptions): Promise<void> {
+  let report = await requestReport(options, destination);
   const bar = progressBar("moving", "files");
   let total = 0;
-  let told = "";
+  let lastTrouble = "";
   try {
     while (report.isSettled === false) {
       const { waiting = 0, trouble = "" } = report;
       total = Math.max(total, waiting);
       bar.update(total - waiting, total);
-      if (trouble !== "" && trouble !== told) note(`smalti: ${trouble}; retrying`);
-      told = trouble;
+      if (trouble !== "" && trouble !== lastTrouble) note(`smalti: ${trouble}; retrying`);
+      lastTrouble = trouble;
       await sleep(1000);
-      report = await ask(options);
+      report = await requestReport(options);
     }
   } finally {
     bar.stop();
   }
-  tell(report, options);
-  if (where === "disk" && options.output !== "json")
+  printReport(report, options);
+  if (destination === "disk" && options.output !== "json")
     say(
       "all content is on the disk again; remove [blobs] s3 from the config before the next start",
     );
 }
 
-function tell(report: Report, { output }: CommonOptions): void {
+function printReport(report: Report, { output }: CommonOptions): void {
   if (output === "json") return sayJson(report);
   const { where = "", files = 0, bytes = 0, hereBytes = 0, waiting = 0, trouble } = report;
   if (where === "")
@@ -78,9 +78,9 @@ function tell(report: Report, { output }: CommonOptions): void {
     ["", ""],
     [
       ["bucket", where],
-      ["stored there", `${files} files (${bytesText(bytes)})`],
-      ["of these also on the disk", bytesText(hereBytes)],
-      [report.in === "s3" ? "still to copy there" : "still to copy back", `${waiting} files`],
+      ["stored in the bucket", `${files} files (${bytesText(bytes)})`],
+      ["also on disk", bytesText(hereBytes)],
+      [report.in === "s3" ? "left to upload" : "left to download", `${waiting} files`],
       ...(trouble === undefined ? [] : [["problem", trouble]]),
     ],
   );

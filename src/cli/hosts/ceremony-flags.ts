@@ -8,7 +8,7 @@ import { note } from "../lib/output.ts";
 import { futureTime } from "../lib/time-flag.ts";
 import { endpointFlag } from "../trees/reading.ts";
 
-/** Options of commands that several people run at the same time, to agree on something. */
+/** Options of a ceremony: a command that several operators run at the same time, to agree on a value. */
 export interface CeremonyFlags {
   readonly with: readonly Other[];
   readonly at: number;
@@ -18,43 +18,50 @@ export interface CeremonyFlags {
 
 const atFlag = futureTime("--at", { withinMs: 86_400_000, within: "day" });
 
-/** Adds these options. `others` says whose keys `--with` takes. */
+/** Adds the ceremony options. `others` is the help text of `--with`. */
 export function withCeremony(
   command: Command,
   { others, isNeeded }: { readonly others: string; readonly isNeeded: boolean },
 ): Command {
   const option = (isNeeded ? command.requiredOption : command.option).bind(command);
-  option("--with <key@url...>", others, otherFlag);
-  option("--at <time>", "when it begins, such as 2027-01-05T14:00Z", atFlag);
-  option("--listen <host:port>", "address for the others", endpointFlag);
-  return command.option("--round <time>", "length of a round", secondsFlag, 5);
+  option("--with <key@url...>", others, participantFlag);
+  option("--at <time>", "start time of the ceremony, such as 2027-01-05T14:00Z", atFlag);
+  option(
+    "--listen <host:port>",
+    "address on which to listen for the other participants",
+    endpointFlag,
+  );
+  return command.option("--round <time>", "duration of one round of the ceremony", secondsFlag, 5);
 }
 
-function otherFlag(text: string, before: readonly Other[] = []): readonly Other[] {
+function participantFlag(text: string, previous: readonly Other[] = []): readonly Other[] {
   const at = text.indexOf("@");
   const [key, http] = [text.slice(0, at), text.slice(at + 1).replace(/\/+$/, "")];
   if (isPublicKey(key) && /^https?:/.test(http) && URL.canParse(http))
-    return [...before, { key, http }];
+    return [...previous, { key, http }];
   throw new ConfigError("USAGE", `--with takes KEY@http://HOST:PORT, not ${text}`);
 }
 
-/** Checks the options, and says what `own` takes part in. Throws USAGE. */
+/** Validates the options, and returns the ceremony's settings for the participant with the key `own`. Throws USAGE. */
 export function ceremonyOf(
   flags: CeremonyFlags,
   own: PublicKey,
 ): Pick<CeremonyOptions, "others" | "listen" | "startMs" | "roundMs" | "onProblem"> {
   const { with: others, at: startMs, listen, round } = flags;
   if (!(round >= 1 && round <= 3600))
-    throw new ConfigError("USAGE", "--round takes a second to an hour, such as 20s");
+    throw new ConfigError("USAGE", "--round takes a duration from 1s to 1h, such as 20s");
   const keys = [own, ...others.map(({ key }) => key)];
   if (new Set(keys).size !== keys.length || keys.length > limits.committeeWritersMax)
     throw new ConfigError(
       "USAGE",
-      `--with names each other participant once, and at most ${limits.committeeWritersMax - 1}`,
+      `--with must list each other participant once, and at most ${limits.committeeWritersMax - 1} of them`,
     );
-  note(`waiting for ${others.length} others until ${new Date(startMs).toISOString()}`);
+  note(`waiting for ${others.length} other participants until ${new Date(startMs).toISOString()}`);
   return {
-    ...{ others, listen: splitEndpoint(listen), startMs, roundMs: round * 1000 },
+    others,
+    listen: splitEndpoint(listen),
+    startMs,
+    roundMs: round * 1000,
     onProblem: ({ message }) => note(`smalti: ${message}`),
   };
 }

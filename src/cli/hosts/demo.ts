@@ -26,15 +26,15 @@ import { pc } from "../lib/colours.ts";
 import { bytesText, say, sayTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 
-/** The program that runs now. It also runs the hosts. */
+/** Path of the running program, which also runs the hosts. */
 const main = realpathSync(process.argv[1] ?? "");
-/** What to publish by default: the documents in a clone, the program's own files elsewhere. */
+/** What to publish by default: the documentation in a clone of the repository, otherwise the program's own files. */
 const docs = join(dirname(main), "../../docs");
 const sample = existsSync(docs) ? docs : dirname(main);
 const tree = "docs";
 const timeoutMs = 20_000;
 
-/** Runs a network on this machine and shows what it withstands. Throws if a step does not work out. */
+/** Runs a network on this machine and shows which faults it tolerates. Throws DEMO_FAILED if a step fails. */
 class Demo {
   readonly #net: Testnet;
   readonly #trust: Trust;
@@ -81,13 +81,13 @@ class Demo {
     const bar = progressBar("starting", "hosts");
     for (const { name } of this.#net.hosts) this.start(name);
     const total = this.#net.hosts.length;
-    await this.until("all hosts answer", async () => {
+    await this.until("all hosts respond", async () => {
       const up = await Promise.all(this.#net.hosts.map(({ name }) => this.status(name)));
       bar.update(up.filter((status) => status !== undefined).length, total);
       return up.every((status) => status !== undefined);
     });
     bar.stop();
-    await this.until("the writers have links", async () => {
+    await this.until("the writers are connected", async () => {
       const writers = this.#net.hosts.filter((host) => host.role === "writer");
       const up = await Promise.all(writers.map(({ name }) => this.status(name)));
       return up.every((status) => status?.peers.length === writers.length - 1);
@@ -112,7 +112,7 @@ class Demo {
 
   async publish(directory: string, writer: string): Promise<Published> {
     const local = await scanDirectory(directory);
-    // The writer that takes this update may lag a moment behind the one that took the last.
+    // The writer that receives this update may briefly lag behind the one that received the previous update.
     const client = this.client(["w0", "w1", "w2"].map((name) => this.host(name).http));
     const head = await client.newestHead().catch(() => undefined);
     const differences = await client.differences(head, tree, local);
@@ -143,11 +143,11 @@ class Demo {
       rows = await Promise.all([...this.#children.keys()].map((name) => this.status(name)));
       const [first] = rows;
       return rows.every(
-        (s) =>
-          s !== undefined &&
-          s.height >= height &&
-          s.height === first?.height &&
-          s.stateDigest === first.stateDigest,
+        (status) =>
+          status !== undefined &&
+          status.height >= height &&
+          status.height === first?.height &&
+          status.stateDigest === first.stateDigest,
       );
     });
     const known = rows
@@ -155,11 +155,11 @@ class Demo {
       .sort((a, b) => b.role.localeCompare(a.role) || a.moniker.localeCompare(b.moniker));
     sayTable(
       ["         host", "role", "height", "root of all trees"],
-      known.map((s) => [
-        `         ${s.moniker}`,
-        s.role,
-        String(s.height),
-        s.stateDigest.slice(0, 32),
+      known.map((status) => [
+        `         ${status.moniker}`,
+        status.role,
+        String(status.height),
+        status.stateDigest.slice(0, 32),
       ]),
     );
   }
@@ -189,7 +189,7 @@ async function editedCopy(source: string, work: string): Promise<string> {
 }
 
 /** Publishes small updates until `isOver`. Returns their number and how long the slowest took. */
-async function publishing(
+async function publishUntil(
   demo: Demo,
   directory: string,
   isOver: () => boolean,
@@ -209,13 +209,13 @@ async function publishing(
 async function showCrash(demo: Demo, directory: string): Promise<void> {
   demo.step("One writer is killed (SIGKILL) while updates are published");
   let isOver = false;
-  const flow = publishing(demo, directory, () => isOver);
+  const publishing = publishUntil(demo, directory, () => isOver);
   await sleep(300);
   await demo.kill("w3");
   demo.fact("w3 is dead");
   await sleep(1500);
   isOver = true;
-  const { count, slowestMs } = await flow;
+  const { count, slowestMs } = await publishing;
   demo.fact(
     `${count} updates were published meanwhile; the slowest took ${Math.round(slowestMs)} ms`,
   );
@@ -227,31 +227,34 @@ async function showCrash(demo: Demo, directory: string): Promise<void> {
     async () => ((await demo.status("w3"))?.height ?? -1) >= goal,
   );
   await demo.until("w3 signs again", async () => (await demo.status("w3"))?.isSigning === true);
-  demo.fact(`w3 serves height ${goal} again and takes part`);
+  demo.fact(`w3 serves height ${goal} again and takes part in consensus`);
   await demo.agree(goal);
 }
 
-async function showLiar(demo: Demo): Promise<void> {
+async function showDishonestReader(demo: Demo): Promise<void> {
   demo.step("One reader lies: r1 flips a bit in every file it serves");
   const lies: Lie[] = [];
-  const [liar, honest] = [demo.host("r1").http, demo.host("r0").http];
-  const client = demo.client([liar, honest], (lie) => lies.push(lie));
+  const [dishonest, honest] = [demo.host("r1").http, demo.host("r0").http];
+  const client = demo.client([dishonest, honest], (lie) => lies.push(lie));
   const head = await client.head();
   const leaves = await client.leaves(head, tree);
   const [path, leaf] =
     [...leaves].find(
-      ([, l]) => l.kind === "file" && l.size > 0 && l.size <= limits.packedBlobBytesMax,
+      ([, candidate]) =>
+        candidate.kind === "file" &&
+        candidate.size > 0 &&
+        candidate.size <= limits.packedBlobBytesMax,
     ) ?? [];
   if (path === undefined || leaf?.kind !== "file")
     throw new CodedError("DEMO_FAILED", "the tree has no small file to try this with");
   const url = `/@${head.height}/${tree}/${path.split("/").map(encodeURIComponent).join("/")}`;
   const bytes = await client.small(leaf.digest, url);
   const [lie] = lies;
-  if (lie?.server !== liar)
+  if (lie?.server !== dishonest)
     throw new CodedError("DEMO_FAILED", "the client did not notice the lie");
-  demo.fact(`the client refused ${pc.red(`r1 (${lie.server})`)}: ${lie.detail}`);
+  demo.fact(`the client rejected ${pc.red(`r1 (${lie.server})`)}: ${lie.detail}`);
   demo.fact(
-    `and got the right ${bytes.length} bytes of ${path} from ${pc.green(`r0 (${honest})`)}`,
+    `and got the correct ${bytes.length} bytes of ${path} from ${pc.green(`r0 (${honest})`)}`,
   );
 }
 
@@ -260,7 +263,7 @@ interface DemoOptions {
   readonly consensus?: string;
 }
 
-/** Leaves a network in which a writer is dead and a reader lies, and says where to look at it. */
+/** Leaves the network running with one dead writer and one dishonest reader, and prints its URLs. */
 async function keepRunning(demo: Demo, net: Testnet): Promise<void> {
   await demo.kill("w3");
   say("\nThe network keeps running (Ctrl-C ends it). w3 is dead, and r1 lies:");
@@ -274,8 +277,8 @@ async function keepRunning(demo: Demo, net: Testnet): Promise<void> {
 }
 
 async function run(source: string, { keep, consensus }: DemoOptions): Promise<void> {
-  const found = await stat(source).catch(() => undefined);
-  if (found?.isDirectory() !== true) throw new ConfigError("USAGE", `${source} is not a directory`);
+  const stats = await stat(source).catch(() => undefined);
+  if (stats?.isDirectory() !== true) throw new ConfigError("USAGE", `${source} is not a directory`);
   const work = await mkdtemp(join(tmpdir(), "smalti-demo-"));
   process.once("exit", () => rmSync(work, { recursive: true, force: true }));
   for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const)
@@ -294,7 +297,9 @@ async function run(source: string, { keep, consensus }: DemoOptions): Promise<vo
   };
   const demo = new Demo(net, trust);
   try {
-    demo.step("Four writers (of which one may lie) and two readers start, each in its own process");
+    demo.step(
+      "Four writers (which tolerate one Byzantine fault) and two readers start, each in its own process",
+    );
     await demo.startAll();
     demo.fact(
       `6 hosts, network ${trust.network.group.slice(0, 16)}…, TLS links between the writers`,
@@ -312,7 +317,7 @@ async function run(source: string, { keep, consensus }: DemoOptions): Promise<vo
     const second = await demo.publish(directory, "w2");
     await demo.agree(second.verified.height);
     await showCrash(demo, directory);
-    await showLiar(demo);
+    await showDishonestReader(demo);
     demo.step(pc.green(`Every step worked, in ${demo.seconds} s`));
     if (keep !== true) return;
     await keepRunning(demo, net);
@@ -323,11 +328,13 @@ async function run(source: string, { keep, consensus }: DemoOptions): Promise<vo
   }
 }
 
-/** `smalti demo`: a whole network on this machine, with a crash and a liar, in under a minute. */
+/** `smalti demo`: runs a whole network on this machine, with a crash and a dishonest reader, in under a minute. */
 export function demoCommand(program: Command): void {
   program
     .command("demo [dir]")
-    .description("run a network on this machine, kill a writer, and catch a lying reader")
+    .description(
+      "run a demo network on this machine: publish, kill a writer, and detect a corrupt mirror",
+    )
     .option("--keep", "leave the network running and print the URLs")
     .option("--consensus <name>", "consensus algorithm: dag, pbft or collector (default: dag)")
     .action((dir: string | undefined, options: DemoOptions) =>

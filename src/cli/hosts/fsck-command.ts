@@ -19,14 +19,14 @@ export function fsckCommand(program: Command): void {
       program
         .command("fsck")
         .description(
-          "check the data of a stopped host: log, directories, and every byte of every file",
+          "check a stopped host's data: the transparency log, directories, and all file content",
         ),
     ),
   )
-    .option("--repair", "fetch missing or damaged content from neighbours")
+    .option("--repair", "fetch missing or damaged content from other hosts")
     .option(
       "--from <url...>",
-      "neighbours to fetch from (default: the hosts that this one follows, and the writers)",
+      "hosts to fetch from (default: the hosts that this one follows, and the writers)",
     )
     .action(run);
 }
@@ -39,15 +39,15 @@ async function run(options: FsckFlags): Promise<void> {
     onFile: (done, total) => bar.update(done, total),
   }).finally(() => bar.stop());
   if (options.output === "json") sayJson(report);
-  else tell(report);
-  const left = report.problems.filter(({ isRepaired }) => !isRepaired);
-  if (left.length === 0) return;
-  const what = left.some(({ kind }) => kind !== "file")
+  else printReport(report);
+  const unrepaired = report.problems.filter(({ isRepaired }) => !isRepaired);
+  if (unrepaired.length === 0) return;
+  const advice = unrepaired.some(({ kind }) => kind !== "file")
     ? `the state is damaged: move data/state away and start the host, which rebuilds it; ${rebuildWarning}`
     : options.repair === true
-      ? "no neighbour could repair them: name others with --from"
-      : "repair them with --repair, or start the host, which fetches content when clients ask for it";
-  throw new CodedError("INCOMPLETE", `${left.length} problems remain; ${what}`);
+      ? "no host could supply the content; try other hosts with --from"
+      : "repair them with --repair, or start the host, which fetches content when clients request it";
+  throw new CodedError("INCOMPLETE", `${unrepaired.length} problems remain; ${advice}`);
 }
 
 async function neighbours(directory: string, options: FsckFlags): Promise<readonly string[]> {
@@ -57,7 +57,7 @@ async function neighbours(directory: string, options: FsckFlags): Promise<readon
   return [...new Set([...config.sync.from, ...writers.map(({ http }) => http)])];
 }
 
-function tell({ leaves, heights, directories, files, bytes, problems }: FsckReport): void {
+function printReport({ leaves, heights, directories, files, bytes, problems }: FsckReport): void {
   say(
     `${leaves} leaves, ${heights} heights, ${directories} directory nodes, ${files} files (${bytesText(bytes)}) checked`,
   );

@@ -6,7 +6,7 @@ import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
 import { bytesText, say, sayJson, sayTable } from "../lib/output.ts";
 
-/** Time to wait for the host, milliseconds: a collection of millions of files takes long. */
+/** Request timeout, milliseconds. Garbage collection of millions of files is slow. */
 const timeoutMs = 3_600_000;
 
 /** `smalti gc`: makes the running host collect garbage now. */
@@ -15,7 +15,7 @@ export function gcCommand(program: Command): void {
     withHome(
       program
         .command("gc")
-        .description("delete content of the running host that no kept height refers to ([retain])"),
+        .description("delete the running host's content that no retained height refers to"),
     ),
   )
     .option("--dry-run", "only show what would be removed")
@@ -41,9 +41,9 @@ async function collect(options: CommonOptions & { readonly dryRun?: boolean }): 
       ["blobs before", String(blobs)],
       [isDry ? "would be removed" : "removed", `${removed} (${bytesText(removedBytes)})`],
       ["freed in packs", bytesText(freedBytes)],
-      ["missing of kept heights", `${missing}${isDry ? "" : `, ${fetched} fetched`}`],
+      ["missing from kept heights", `${missing}${isDry ? "" : `, ${fetched} fetched`}`],
     ],
   );
   if (missing > fetched && !isDry)
-    say(pc.yellow("no neighbour delivered the rest of what is missing; try again later"));
+    say(pc.yellow("no other host could supply the remaining missing content; try again later"));
 }

@@ -2,18 +2,18 @@ import type { Command } from "commander";
 import { agreeCommand } from "./agree-command.ts";
 import { entryIn, type GenesisFlags, withGenesis, writeGenesis } from "./write-genesis.ts";
 
-/** `smalti genesis`: the file from which a network starts, made by one operator, or by all together. */
+/** `smalti genesis`: creates the file from which a network starts, by one operator or in a ceremony. */
 export function genesisCommand(program: Command): void {
   const genesis = program
     .command("genesis")
-    .description("create a genesis, from which a network starts");
+    .description("create the genesis file, which defines a new network and its first writers");
   withGenesis(
     genesis
       .command("make")
       .description("combine writers' entries (from smalti init) into a genesis")
       .requiredOption(
         "--writer <json-file...>",
-        "files with the writers' entries, as smalti init -o json prints them",
+        "files with the writers' entries, as printed by smalti init -o json",
       ),
   ).action(makeGenesis);
   agreeCommand(genesis);

@@ -1,18 +1,21 @@
 import type { Config } from "../../app/host/config/index.ts";
 
-/** A heap is large from so many bytes of old objects on, until it has half of that. A host measures it at an interval. */
+/**
+ * A heap counts as large once its old generation reaches `bytes`, until it falls to half of that. It is measured every
+ * `everyMs`.
+ */
 const large = { bytes: 64 * 1024 * 1024, everyMs: 1000 };
 /**
- * A heap is collected once it has grown by so many percent. With 0, V8 chooses: up to 300 after much work, and about 45
- * under a light load.
+ * Growth, in percent, that triggers a garbage collection. With 0, V8 chooses: up to 300 under a heavy load, and about
+ * 45 under a light one.
  */
 const growthPercent = { large: 40, writer: 200, reader: 0 };
 /** The newest version of V8 that is known to have the flag. */
-const triedUpTo = 14;
+const newestTestedV8 = 14;
 
-/** Has V8 collect a large heap early, and a writer's small one late (`docs/decisions/55-heap-growth.md`). */
+/** Makes V8 collect a large heap early, and a writer's small heap late (`docs/decisions/55-heap-growth.md`). */
 export function steerHeapGrowth({ role }: Pick<Config, "role">): void {
-  if (Number.parseInt(process.versions.v8, 10) > triedUpTo) return;
+  if (Number.parseInt(process.versions.v8, 10) > newestTestedV8) return;
   const { getHeapSpaceStatistics, setFlagsFromString } = process.getBuiltinModule("node:v8");
   let percent = 0;
   setInterval(() => {
@@ -20,8 +23,8 @@ export function steerHeapGrowth({ role }: Pick<Config, "role">): void {
     const old = getHeapSpaceStatistics().filter(({ space_name }) => !space_name.startsWith("new_"));
     const bytes = old.reduce((sum, space) => sum + space.space_used_size, 0);
     const isLarge = bytes >= large.bytes / (percent === growthPercent.large ? 2 : 1);
-    const due = growthPercent[isLarge ? "large" : role];
-    if (due !== percent) setFlagsFromString(`--heap-growing-percent=${due}`);
-    percent = due;
+    const target = growthPercent[isLarge ? "large" : role];
+    if (target !== percent) setFlagsFromString(`--heap-growing-percent=${target}`);
+    percent = target;
   }, large.everyMs).unref();
 }

@@ -34,11 +34,11 @@ function writersFlag(text: string): number {
   throw new InvalidArgumentError(`A committee has 1 to ${limits.committeeWritersMax} writers.`);
 }
 
-function collect(value: string, before: readonly string[] = []): readonly string[] {
-  return [...before, value];
+function collect(value: string, previous: readonly string[] = []): readonly string[] {
+  return [...previous, value];
 }
 
-/** Verbs for operators of hosts. */
+/** Commands for host operators. */
 export function hostCommands(program: Command): void {
   testnetCommand(program);
   initCommands(program);
@@ -60,17 +60,21 @@ export function hostCommands(program: Command): void {
 
 function testnetCommand(program: Command): void {
   withRules(program.command("testnet"))
-    .description("create a whole network on this machine: homes, keys, genesis")
-    .option("--writers <n>", "number of writers (4 tolerate one that lies)", writersFlag, 4)
+    .description("create a test network on this machine: home directories, keys and genesis")
+    .option("--writers <n>", "number of writers (4 tolerate one Byzantine fault)", writersFlag, 4)
     .option("--readers <n>", "number of readers", natural, 2)
-    .option("-o, --directory <dir>", "new or empty directory for the homes", "net")
+    .option(
+      "-o, --directory <dir>",
+      "new or empty directory for the hosts' home directories",
+      "net",
+    )
     .option("--first-port <port>", "first port to use (default: any free ports)", natural)
     .option("--consensus <name>", "consensus algorithm: dag, pbft or collector (default: dag)")
-    .option("--rule <row>", "commit rule of the dag: three, two or dual")
-    .option("--faults <f>", "Byzantine writers to tolerate", natural)
+    .option("--rule <rule>", "commit rule of the dag algorithm: three, two or dual")
+    .option("--faults <f>", "number of Byzantine writers to tolerate", natural)
     .option(
       "--byzantine <kind@host>",
-      `a host that lies, such as corrupt@r1; repeat it for several; kinds: ${lieKinds.join(", ")}`,
+      `make a host misbehave, such as corrupt@r1; can be repeated; kinds: ${lieKinds.join(", ")}`,
       collect,
     )
     .option("--json", "print the result as JSON")
@@ -82,7 +86,9 @@ function testnetCommand(program: Command): void {
         protocol: options.protocol,
         embargoes: options.embargoes === true,
         jointKeys: options.jointKeys === true,
-        liars: new Map((options.byzantine ?? []).flatMap((text) => text.split(",")).map(liarOf)),
+        liars: new Map(
+          (options.byzantine ?? []).flatMap((text) => text.split(",")).map(parseByzantineHost),
+        ),
         ...(options.firstPort === undefined ? {} : { firstPort: options.firstPort }),
         ...(options.consensus === undefined ? {} : { consensus: options.consensus }),
         ...(options.rule === undefined ? {} : { rule: ruleOf(options.rule) }),
@@ -114,9 +120,9 @@ interface TestnetFlags {
   readonly json?: boolean;
 }
 
-function liarOf(text: string): [string, Lie] {
+function parseByzantineHost(text: string): [string, Lie] {
   const [kind, host = ""] = text.split("@");
-  const lie = lieKinds.find((one) => one === kind);
+  const lie = lieKinds.find((known) => known === kind);
   if (lie !== undefined && /^[wr]\d+$/.test(host)) return [host, lie];
   throw new ConfigError(
     "USAGE",
@@ -125,36 +131,41 @@ function liarOf(text: string): [string, Lie] {
 }
 
 function startCommand(program: Command): void {
-  withHome(program.command("start").description("run the host of this home until SIGTERM")).action(
-    async (options: CommonOptions) => {
-      surviveHangup();
-      // Loaded only here: without the service, the other verbs start in half the time.
-      const { outside, SplitReachedError, startNodeWithin } = await import(
-        "../../app/host/node/index.ts"
-      );
-      const stop = new Promise<undefined>((done) => {
-        process.once("SIGTERM", () => done(undefined));
-        process.once("SIGINT", () => done(undefined));
-      });
-      let failure: Error | undefined;
-      const home = homeDirectory(options);
-      const config = await loadConfig(home);
-      optimiseLaterIn(config);
-      steerHeapGrowth(config);
-      do {
-        const node = await startNodeWithin(home, (await aroundOf(home)) ?? outside);
-        failure = await Promise.race([stop, node.failed]);
-        if (failure === undefined) return node.stop();
-        note(`smalti: ${failure.message}`);
-        if (failure instanceof SplitReachedError) await node.stop();
-      } while (failure instanceof SplitReachedError);
-      process.exit(exitCodeOf(failure) === exitCodes.error ? exitCodes.error : exitCodeOf(failure));
-    },
-  );
+  withHome(
+    program
+      .command("start")
+      .description("run a host (writer or reader) in the foreground, until SIGTERM or SIGINT"),
+  ).action(async (options: CommonOptions) => {
+    surviveHangup();
+    // Imported lazily: without the host's code, the other commands start in half the time.
+    const { outside, SplitReachedError, startNodeWithin } = await import(
+      "../../app/host/node/index.ts"
+    );
+    const stop = new Promise<undefined>((done) => {
+      process.once("SIGTERM", () => done(undefined));
+      process.once("SIGINT", () => done(undefined));
+    });
+    let failure: Error | undefined;
+    const home = homeDirectory(options);
+    const config = await loadConfig(home);
+    optimiseLaterIn(config);
+    steerHeapGrowth(config);
+    do {
+      const node = await startNodeWithin(home, (await faultyPorts(home)) ?? outside);
+      failure = await Promise.race([stop, node.failed]);
+      if (failure === undefined) return node.stop();
+      note(`smalti: ${failure.message}`);
+      if (failure instanceof SplitReachedError) await node.stop();
+    } while (failure instanceof SplitReachedError);
+    process.exit(exitCodeOf(failure) === exitCodes.error ? exitCodes.error : exitCodeOf(failure));
+  });
 }
 
-/** Returns the gateway and links of a host that lies on purpose (`[unsafe] lie`), else `undefined`. Throws CONFIG_*. */
-async function aroundOf(home: string): Promise<Outside | undefined> {
+/**
+ * Returns the gateway and links of a host that misbehaves on purpose (`[unsafe] lie`), else `undefined`. Throws
+ * CONFIG_*.
+ */
+async function faultyPorts(home: string): Promise<Outside | undefined> {
   const { lie } = (await loadConfig(home)).unsafe;
   if (lie === "no") return undefined;
   const { lyingOutside } = await import("../../../testing/faults/index.ts");
@@ -162,20 +173,22 @@ async function aroundOf(home: string): Promise<Outside | undefined> {
 }
 
 function configCommands(program: Command): void {
-  const config = program.command("config").description("check or show the configuration of a home");
+  const config = program.command("config").description("validate or show a host's configuration");
   withOutput(
     withHome(
-      config.command("validate").description("check config, genesis and keys without starting"),
+      config
+        .command("validate")
+        .description("check the configuration, genesis and keys without starting the host"),
     ),
   ).action(async (options: CommonOptions) => {
     const directory = homeDirectory(options);
-    const checked = await loadConfig(directory);
-    const home = homeOf(directory, checked);
+    const settings = await loadConfig(directory);
+    const home = homeOf(directory, settings);
     const network = await loadGenesis(home.genesisFile);
     for (const { name, http, address } of network.genesis.writers)
       refuseUnreachable(name, http, address);
     const { publicKey } = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
-    if (checked.role === "writer" || checked.blobs.s3 !== undefined) {
+    if (settings.role === "writer" || settings.blobs.s3 !== undefined) {
       const { blobsOf, checkFirstRole, checkRoleKeys, isFounding } = await import(
         "../../app/host/node/index.ts"
       );
@@ -183,22 +196,22 @@ function configCommands(program: Command): void {
         source: home.genesisFile,
         isFounding: await isFounding(home, { network, nodeKey: publicKey }),
       });
-      await checkFirstRole(home, { role: checked.role, network, nodeKey: publicKey });
-      if (checked.role === "writer") await checkRoleKeys(home.keysDirectory);
-      await blobsOf(checked, home, publicKey);
+      await checkFirstRole(home, { role: settings.role, network, nodeKey: publicKey });
+      if (settings.role === "writer") await checkRoleKeys(home.keysDirectory);
+      await blobsOf(settings, home, publicKey);
     }
-    warnOfUnreadable(network);
-    const facts = {
+    warnIfUnreadable(network);
+    const result = {
       ok: true,
-      role: checked.role,
+      role: settings.role,
       nodeKey: publicKey,
       group: network.group,
       writers: network.writers.length,
     };
-    if (options.output === "json") sayJson(facts);
+    if (options.output === "json") sayJson(result);
     else
       say(
-        `${home.configFile} is valid (${checked.role} of ${network.genesis.name}, ${network.writers.length} writers, version ${version})`,
+        `${home.configFile} is valid (${settings.role} of ${network.genesis.name}, ${network.writers.length} writers, version ${version})`,
       );
   });
   withOutput(
@@ -206,8 +219,8 @@ function configCommands(program: Command): void {
   ).action(async (options: CommonOptions) => sayJson(await loadConfig(homeDirectory(options))));
 }
 
-/** Warns of a genesis that an earlier release accepted. That of a running network cannot change. */
-function warnOfUnreadable(network: Network): void {
+/** Warns about an invalid genesis that an earlier release accepted. The genesis of a running network cannot change. */
+function warnIfUnreadable(network: Network): void {
   const fault = unreadablePart(network);
   if (fault === undefined) return;
   note(

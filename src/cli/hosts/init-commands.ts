@@ -28,7 +28,7 @@ import { type Labelled, labelFlag } from "../members/change.ts";
 import { genesisCommand } from "./genesis-commands.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
-/** Verbs that create a host and a network: `init`, `genesis make`. */
+/** Commands that create a host and a network: `init` and `genesis`. */
 export function initCommands(program: Command): void {
   initCommand(program);
   genesisCommand(program);
@@ -36,31 +36,38 @@ export function initCommands(program: Command): void {
 
 function initCommand(program: Command): void {
   withOutput(
-    withHome(program.command("init").description("create the home of a host: keys, guard, config")),
+    withHome(
+      program
+        .command("init")
+        .description("create a host's home directory, with its keys and configuration"),
+    ),
   )
     .option("--role <role>", "writer or reader", "reader")
-    .option("--moniker <name>", "name shown to people", "smalti")
-    .option("--genesis <file>", "genesis file of the network, copied into the home")
-    .option("--join <url>", "URL of a host: create a request to become a writer of its network")
+    .option("--moniker <name>", "display name of the host", "smalti")
+    .option("--genesis <file>", "genesis file of the network, copied into the home directory")
+    .option(
+      "--join <url>",
+      "create a request to join the network of the host at this URL as a writer",
+    )
     .option(
       "--label <name=value...>",
-      "with --join: what this host shares with others that may fail with it, such as operator=example",
+      "with --join: failure domains of this host, such as operator=example",
       labelFlag,
     )
     .option("--listen <host:port>", "address on which the HTTP service listens", "127.0.0.1:8080")
     .option(
       "--net <host:port>",
-      "writers: address on which the links to other writers listen",
+      "writers only: address on which to listen for other writers",
       "127.0.0.1:26656",
     )
-    .option("--external <url>", "URL at which others reach the HTTP service, if not at --listen")
+    .option("--external <url>", "public URL of the HTTP service, if it differs from --listen")
     .option(
       "--admin <host:port>",
-      "address of the operator's port; several hosts on one machine need different ones (default: 127.0.0.1:26660)",
+      "address of the admin port; each host on a machine needs its own (default: 127.0.0.1:26660)",
     )
     .option(
       "--net-external <host:port>",
-      "writers: address at which others reach the links, if not at --net",
+      "writers only: public address for other writers, if it differs from --net",
     )
     .action(init);
 }
@@ -77,8 +84,11 @@ interface InitFlags extends CommonOptions {
   readonly label?: Labelled;
 }
 
-/** Returns the addresses at which others reach the host. Throws USAGE for addresses that nobody can reach. */
-function reachedAt(options: InitFlags): { readonly address: string; readonly http: string } {
+/** Returns the addresses that the host advertises. Throws USAGE if other hosts could not reach them. */
+function advertisedAddresses(options: InitFlags): {
+  readonly address: string;
+  readonly http: string;
+} {
   const { listen, net, external, netExternal } = options;
   const [address, http] = [(netExternal ?? net).trim(), (external ?? `http://${listen}`).trim()];
   checkedEndpoint(listen, "--listen");
@@ -93,12 +103,12 @@ function reachedAt(options: InitFlags): { readonly address: string; readonly htt
   if (isAnyAddress(new URL(http).hostname))
     throw new ConfigError(
       "USAGE",
-      `others cannot reach a host at ${http}; name a URL that they can reach: --external http://host.example:8080`,
+      `others cannot reach a host at ${http}; pass a public URL: --external http://host.example:8080`,
     );
   if (isAnyAddress(splitEndpoint(address).host))
     throw new ConfigError(
       "USAGE",
-      `others cannot reach a host at ${address}; name an address that they can reach: --net-external host.example:26656`,
+      `others cannot reach a host at ${address}; pass a public address: --net-external host.example:26656`,
     );
   return { address, http: http.replace(/\/+$/, "") };
 }
@@ -106,24 +116,30 @@ function reachedAt(options: InitFlags): { readonly address: string; readonly htt
 /** Creates the home of a host that is to become a writer, and prints its request for the administrators. */
 async function initJoining(options: InitFlags, url: string): Promise<void> {
   const { moniker, listen, net, label = [] } = options;
-  const at = reachedAt(options);
+  const advertised = advertisedAddresses(options);
   const from = url.replace(/\/+$/, "");
   const home = homeOf(homeDirectory(options));
   const genesisText =
-    options.genesis === undefined ? await genesisFrom(from) : await readSaved(options.genesis);
+    options.genesis === undefined ? await fetchGenesis(from) : await readSaved(options.genesis);
   const source = options.genesis ?? from;
   const network = parseGenesis(genesisText, source);
   refuseUnreadableGenesis(network, { source, isFounding: false });
   const { group } = network;
-  const external = options.external === undefined ? {} : { external: at.http };
+  const external = options.external === undefined ? {} : { external: advertised.http };
   const identity = await createHome(home.directory, {
-    ...{ version: 1, moniker, role: "writer", net: { listen: net } },
+    version: 1,
+    moniker,
+    role: "writer",
+    net: { listen: net },
     http: { listen, ...external },
-    ...adminOf(options),
+    ...adminSection(options),
     sync: { from: [from] },
   });
   await writeFile(home.genesisFile, genesisText);
-  const member = { ...genesisWriter(moniker, identity, at), labels: Object.fromEntries(label) };
+  const member = {
+    ...genesisWriter(moniker, identity, advertised),
+    labels: Object.fromEntries(label),
+  };
   const key = async (role: "node" | "block" | "cosign") =>
     (await loadKeyFile(join(home.keysDirectory, `${role}.json`), role)).signer;
   const keys = { node: await key("node"), block: await key("block"), cosign: await key("cosign") };
@@ -137,17 +153,17 @@ async function initJoining(options: InitFlags, url: string): Promise<void> {
   );
   if (options.genesis === undefined)
     note(
-      `the genesis came from ${from}, unverified: compare the network's identity ${group} with somebody you trust`,
+      `the genesis came from ${from} and is not verified: confirm the network's identity ${group} with someone you trust`,
     );
   note(
-    `next: smalti start --home ${home.directory}; the host follows until the administrators admit it`,
+    `next: smalti start --home ${home.directory}; the host follows the network until the administrators admit it as a writer`,
   );
 }
 
-const adminOf = ({ admin }: InitFlags): Pick<ConfigInput, "admin"> =>
+const adminSection = ({ admin }: InitFlags): Pick<ConfigInput, "admin"> =>
   admin === undefined ? {} : { admin: { listen: admin } };
 
-async function genesisFrom(url: string): Promise<string> {
+async function fetchGenesis(url: string): Promise<string> {
   const bytes = await askBytes(`${url}/.smalti/genesis.json`, limits.syncBytesMax);
   return Buffer.from(bytes).toString();
 }
@@ -158,7 +174,7 @@ async function init(options: InitFlags): Promise<void> {
   const { role, moniker, listen, net } = options;
   if (role !== "writer" && role !== "reader")
     throw new ConfigError("USAGE", `--role takes writer or reader, not ${role}`);
-  const at = reachedAt(options);
+  const advertised = advertisedAddresses(options);
   const home = homeOf(homeDirectory(options));
   if (options.genesis !== undefined) {
     const network = await loadGenesis(options.genesis);
@@ -166,12 +182,19 @@ async function init(options: InitFlags): Promise<void> {
     warnIfWeak(network.faults);
   }
   const links = role === "writer" ? { net: { listen: net } } : {};
-  const external = options.external === undefined ? {} : { external: at.http };
+  const external = options.external === undefined ? {} : { external: advertised.http };
   const http = { listen, ...external };
-  const config: ConfigInput = { version: 1, moniker, role, ...links, http, ...adminOf(options) };
+  const config: ConfigInput = {
+    version: 1,
+    moniker,
+    role,
+    ...links,
+    http,
+    ...adminSection(options),
+  };
   const identity = await createHome(home.directory, config);
   if (options.genesis !== undefined) await copyFile(options.genesis, home.genesisFile);
-  const entry = role === "writer" ? genesisWriter(moniker, identity, at) : identity;
+  const entry = role === "writer" ? genesisWriter(moniker, identity, advertised) : identity;
   if (options.output === "json") return sayJson({ home: home.directory, ...entry });
   say(`created ${home.directory}`);
   if (role === "writer")

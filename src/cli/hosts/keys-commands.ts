@@ -22,10 +22,14 @@ import { natural } from "../trees/reading.ts";
 export function keysCommands(program: Command): void {
   const keys = program
     .command("keys")
-    .description("key files: one key per role, readable by their owner only, never overwritten");
+    .description("create, list, split and restore local key files (for threshold keys, see key)");
   withOutput(
     withHome(
-      keys.command("gen <role>").description("create a key; roles: publisher, administrator"),
+      keys
+        .command("gen <role>")
+        .description(
+          "create a key file for a role: publisher or administrator; never overwrites a file",
+        ),
     ),
   )
     .option("--out <file>", "file to write (default: in the home's keys directory)")
@@ -43,17 +47,17 @@ export function keysCommands(program: Command): void {
       if (options.output === "json") sayJson({ role, publicKey: key.publicKey, file: path });
       else say(`${key.publicKey}  ${path}`);
     });
-  withOutput(withHome(keys.command("ls").description("list the public keys of a home"))).action(
-    async (options: CommonOptions) => {
-      const rows = await listKeys(options);
-      if (options.output === "json") sayJson(rows);
-      else
-        sayTable(
-          ["role", "public key", "file"],
-          rows.map(({ role, publicKey, file }) => [role, publicKey, file]),
-        );
-    },
-  );
+  withOutput(
+    withHome(keys.command("ls").description("list the public keys in the home directory")),
+  ).action(async (options: CommonOptions) => {
+    const rows = await listKeys(options);
+    if (options.output === "json") sayJson(rows);
+    else
+      sayTable(
+        ["role", "public key", "file"],
+        rows.map(({ role, publicKey, file }) => [role, publicKey, file]),
+      );
+  });
   splitCommand(keys);
   joinCommand(keys);
 }
@@ -66,7 +70,9 @@ export async function listKeys(
   for (const directory of [homeOf(home).keysDirectory, join(home, "keys")]) {
     const names: readonly string[] = await readdir(directory).catch(() => []);
     // s3.json holds the credentials of a bucket.
-    for (const name of names.filter((one) => one.endsWith(".json") && one !== "s3.json").sort()) {
+    for (const name of names
+      .filter((entry) => entry.endsWith(".json") && entry !== "s3.json")
+      .sort()) {
       const file = join(directory, name);
       const { role, publicKey } = await loadKeyFile(file);
       rows.push({ role, publicKey, file });
@@ -75,11 +81,11 @@ export async function listKeys(
   return rows;
 }
 
-/** Much more than any key needs. */
+/** Size limit of a key file to split; far more than any key needs. */
 const secretBytesMax = 16_384;
 
-/** A share of a secret in a file, so that a person can keep it. */
 const countSchema = v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(sharesMax));
+/** The file format of one share of a split key. */
 const shareSchema = v.strictObject({
   version: v.literal(1),
   /** Name of the file that was split. */
@@ -90,7 +96,7 @@ const shareSchema = v.strictObject({
     v.string(),
     v.maxLength(2 * secretBytesMax),
     v.transform((text) => fromBase64(text) ?? new Uint8Array(0)),
-    v.minLength(1, "the share is no base64"),
+    v.minLength(1, "the share is not valid base64"),
   ),
 });
 
@@ -101,27 +107,24 @@ async function readShare(path: string): Promise<SecretShare> {
     text,
   );
   if (parsed.success) return parsed.output;
-  throw new CodedError(
-    "KEY_MALFORMED",
-    `${path} is no share of a key: ${issueText(parsed.issues)}`,
-  );
+  throw new CodedError("KEY_MALFORMED", `${path} is not a key share: ${issueText(parsed.issues)}`);
 }
 
 function splitCommand(keys: Command): void {
   withOutput(
     keys
       .command("split <file>")
-      .description("split a key into shares for several people; any few of them restore it"),
+      .description("split a key into n shares, any k of which restore it (Shamir secret sharing)"),
   )
     .requiredOption("--needs <k>", "number of shares that restore the key", natural)
     .requiredOption("--of <n>", `number of shares to write, at most ${sharesMax}`, natural)
-    .option("--out <dir>", "directory for the shares (default: beside the key)")
+    .option("--out <dir>", "directory for the shares (default: that of the key file)")
     .action(async (file: string, options: SplitFlags) => {
       const { needs, of } = options;
       if (needs < 2 || needs > of || of > sharesMax)
         throw new ConfigError(
           "USAGE",
-          `--needs is at least 2 and at most --of, which is at most ${sharesMax}; not ${needs} of ${of}`,
+          `--needs must be between 2 and --of, and --of at most ${sharesMax}; got ${needs} of ${of}`,
         );
       const secret = await readSecretBytes(file);
       if (secret.length > secretBytesMax)
@@ -135,7 +138,7 @@ function splitCommand(keys: Command): void {
       if (options.output === "json") return sayJson({ needs, files });
       for (const path of files) say(path);
       note(
-        `any ${needs} of them restore the key: give each to another person, then delete them here`,
+        `any ${needs} of them restore the key: give each share to a different person, then delete them from this machine`,
       );
     });
 }
@@ -154,7 +157,7 @@ async function writeShares(
       files.push(path);
     }
   } catch (error) {
-    // Together, some of them restore the key, and nobody would look for them.
+    // A partial set of shares may still restore the key, and the user would not know to delete it.
     for (const path of files) await rm(path, { force: true });
     throw error;
   }
@@ -169,7 +172,9 @@ interface SplitFlags extends CommonOptions {
 
 function joinCommand(keys: Command): void {
   withOutput(
-    keys.command("join <share...>").description("restore a key from shares, and name wrong ones"),
+    keys
+      .command("join <share...>")
+      .description("restore a key from its shares, and report invalid shares"),
   )
     .requiredOption("--out <file>", "file to write")
     .action(async (paths: readonly string[], options: CommonOptions & { out: string }) => {
@@ -179,7 +184,7 @@ function joinCommand(keys: Command): void {
       if (!joined.ok) throw new CodedError(joined.error.code, joined.error.detail);
       const wrong = joined.value.wrong.flatMap((share) => shares.get(share) ?? []);
       for (const path of wrong)
-        note(`smalti: ${path} is wrong or belongs to another key, and was not used`);
+        note(`smalti: ${path} is invalid or belongs to another key, and was not used`);
       const file = resolve(options.out);
       await createSecretFile(file, joined.value.secret);
       if (options.output === "json") sayJson({ file, wrong });

@@ -27,19 +27,21 @@ import { warnIfWeak } from "./weak-committee.ts";
 export function statusCommand(program: Command): void {
   withOutput(
     withTrust(
-      program.command("status").description("show height, state and links of hosts side by side"),
+      program
+        .command("status")
+        .description("show the height, state and peer connections of each host"),
     ),
   )
     .option("--watch", "refresh every second")
     .addOption(
       new Option(
         "--wait [time]",
-        "first wait, at most this long, until all hosts are ready: writers sign, readers follow, and none lags",
+        "first wait up to this long for all hosts to be ready and caught up",
       )
         .argParser(secondsFlag)
         .preset("60s"),
     )
-    .option("--overlay", "show which host gets updates from which, as the hosts report it")
+    .option("--overlay", "show the replication tree: which host follows which, as they report it")
     .action(async (options: StatusFlags) => {
       const servers = await serversToShow(options);
       if (options.overlay === true) await showOverlay(servers, options);
@@ -58,7 +60,7 @@ async function showHosts(
   servers: readonly string[],
   { output, watch = false, wait }: StatusFlags,
 ): Promise<void> {
-  if (wait !== undefined && !(await becomeReady(servers, wait * 1000)))
+  if (wait !== undefined && !(await waitUntilReady(servers, wait * 1000)))
     process.exitCode = exitCodes.incomplete;
   for (;;) {
     const rows = await Promise.all(servers.map(statusRow));
@@ -67,7 +69,7 @@ async function showHosts(
     else {
       showStatus(rows, watch);
       showProtocol(rows);
-      warnOfNewest(rows);
+      warnIfNewestIsWeak(rows);
     }
     if (!watch) {
       if (rows.some((row) => row.status === undefined)) process.exitCode = exitCodes.incomplete;
@@ -77,30 +79,34 @@ async function showHosts(
   }
 }
 
-/** Time after which it says for whom it waits, and time until it may say so again, milliseconds. */
-const tellEveryMs = 5000;
+/** Delay before the first progress message, and the minimum interval between two, milliseconds. */
+const progressEveryMs = 5000;
 
 /** Waits until all hosts are ready. Returns whether they are. */
-async function becomeReady(servers: readonly string[], timeoutMs: number): Promise<boolean> {
+async function waitUntilReady(servers: readonly string[], timeoutMs: number): Promise<boolean> {
   const startMs = performance.now();
-  let [newest, told, tellMs]: [number | undefined, string, number] = [
+  let [newest, lastReason, nextProgressMs]: [number | undefined, string, number] = [
     undefined,
     "",
-    startMs + tellEveryMs,
+    startMs + progressEveryMs,
   ];
   for (;;) {
     const rows = await Promise.all(servers.map(statusRow));
     const all = rows.map(({ status }) => status);
     const height = Math.max(...all.map((status) => status?.height ?? 0));
-    // While somebody publishes, hosts reach each height at slightly different times.
-    const enough = newest ?? height;
-    if (all.every((status) => status !== undefined && isReady(status) && status.height >= enough))
+    // While updates are published, hosts reach each height at slightly different times.
+    const targetHeight = newest ?? height;
+    if (
+      all.every(
+        (status) => status !== undefined && isReady(status) && status.height >= targetHeight,
+      )
+    )
       return true;
     if (performance.now() > startMs + timeoutMs) return false;
-    const why = whyNotReady(rows, enough);
-    if (performance.now() > tellMs && why !== told) {
-      note(`waiting for ${why}`);
-      [told, tellMs] = [why, performance.now() + tellEveryMs];
+    const reason = whyNotReady(rows, targetHeight);
+    if (performance.now() > nextProgressMs && reason !== lastReason) {
+      note(`waiting for ${reason}`);
+      [lastReason, nextProgressMs] = [reason, performance.now() + progressEveryMs];
     }
     newest = height;
     await sleep(200);
@@ -111,15 +117,15 @@ async function becomeReady(servers: readonly string[], timeoutMs: number): Promi
 function whyNotReady(rows: readonly StatusRow[], height: number): string {
   return rows
     .flatMap(({ server, status }) => {
-      if (status === undefined) return [`${server} (no answer)`];
+      if (status === undefined) return [`${server} (no response)`];
       const { moniker, note: reason } = status;
-      if (!isReady(status)) return [`${moniker} (${reason ?? "it does not sign"})`];
+      if (!isReady(status)) return [`${moniker} (${reason ?? "not signing"})`];
       return status.height < height ? [`${moniker} (at height ${status.height})`] : [];
     })
     .join(", ");
 }
 
-/** A note says why a writer does not sign, or what a reader waits for. */
+/** A status has a note if a writer is not signing, or a reader is waiting for something. */
 const isReady = ({ note: reason, isSigning }: HostStatus): boolean =>
   reason === undefined && isSigning !== false;
 
@@ -133,8 +139,8 @@ async function showOverlay(
 }
 
 /**
- * The servers of `--from`, in that order; by default the host of this home, then the writers, then the hosts whose
- * homes are below this one.
+ * The servers of `--from`, in that order. By default: the host of this home directory, then the writers, then the hosts
+ * in its subdirectories.
  */
 async function serversToShow(options: CommonOptions): Promise<readonly string[]> {
   const trust = await trustOf(options);
@@ -144,26 +150,29 @@ async function serversToShow(options: CommonOptions): Promise<readonly string[]>
   return [...new Set([...own, ...servers, ...(await hostsBelow(options))])];
 }
 
-/** The URL of the host of this home; empty if the home has none. A writer's is that of the genesis, to list it once. */
+/**
+ * The URL of this home directory's host; empty if there is none. A writer gets its URL from the genesis, so that it is
+ * listed once.
+ */
 async function ownServer(home: string, { network }: Trust): Promise<readonly string[]> {
   const config = await loadConfig(home).catch(() => undefined);
   if (config === undefined) return [];
   const keyFile = join(homeOf(home, config).keysDirectory, "node.json");
   const key = await loadKeyFile(keyFile, "node").catch(() => undefined);
   const writer = network.writers.find(({ nodeKey }) => nodeKey === key?.publicKey);
-  return [(writer?.http ?? urlOf(config)).replace(/\/+$/, "")];
+  return [(writer?.http ?? listenUrl(config)).replace(/\/+$/, "")];
 }
 
-const urlOf = ({ http }: Config): string => `http://${http.listen}`;
+const listenUrl = ({ http }: Config): string => `http://${http.listen}`;
 
-/** URLs of the hosts whose homes are below this home, as in the directory of a testnet. */
+/** URLs of the hosts whose homes are subdirectories of this one, as in a testnet. */
 async function hostsBelow(options: CommonOptions): Promise<readonly string[]> {
   const home = homeDirectory(options);
   const names = await readdir(home).catch(() => []);
   const configs = await Promise.all(
     names.sort().map((name) => loadConfig(join(home, name)).catch(() => undefined)),
   );
-  return configs.flatMap((config) => (config === undefined ? [] : [urlOf(config)]));
+  return configs.flatMap((config) => (config === undefined ? [] : [listenUrl(config)]));
 }
 
 interface StatusRow {
@@ -177,7 +186,7 @@ async function statusRow(server: string): Promise<StatusRow> {
     const json = await askJson<unknown>(`${server}/.smalti/status.json`, { timeoutMs: 3000 });
     return isStatus(json)
       ? { server, status: json, error: undefined }
-      : { server, status: undefined, error: "the answer is not a status" };
+      : { server, status: undefined, error: "the response is not a host status" };
   } catch (error) {
     const { cause } = error as { cause?: { code?: string } };
     return { server, status: undefined, error: cause?.code ?? (error as Error).message };
@@ -208,10 +217,10 @@ function showStatus(rows: readonly StatusRow[], isWatch: boolean): void {
     ["host", "role", "height", "state", "commit", "round", "links", "opinions", "note"],
     rows.map(({ server, status, error }) => {
       if (status === undefined)
-        return [server, "", "", "", "", "", "", "", pc.red(error ?? "no answer")];
+        return [server, "", "", "", "", "", "", "", pc.red(error ?? "no response")];
       const { moniker, role, height, stateDigest, commit, round, view, peers } = status;
       const remark = status.note ?? (status.isSigning === false ? "not signing" : "");
-      // Amid an upgrade, one wants to know which hosts are left.
+      // During a rolling upgrade, this shows which hosts remain.
       const release = isMixed ? `release ${status.version}` : "";
       return [
         moniker,
@@ -221,7 +230,7 @@ function showStatus(rows: readonly StatusRow[], isWatch: boolean): void {
         String(commit),
         view === undefined ? String(round ?? "") : `view ${view}`,
         peers.join(" "),
-        thoughts(status.opinions),
+        opinionsText(status.opinions),
         [release, remark].filter((text) => text !== "").join("; "),
       ];
     }),
@@ -231,8 +240,8 @@ function showStatus(rows: readonly StatusRow[], isWatch: boolean): void {
 /** Shows the protocol version of the host that is furthest ahead, and the hosts that are not ready for the next one. */
 function showProtocol(rows: readonly StatusRow[]): void {
   const known = rows.flatMap(({ status }) => status ?? []);
-  const aware = known.filter(({ protocol }) => protocol !== undefined);
-  const [newest = known[0]] = aware.toSorted((a, b) => b.commit - a.commit);
+  const versioned = known.filter(({ protocol }) => protocol !== undefined);
+  const [newest = known[0]] = versioned.toSorted((a, b) => b.commit - a.commit);
   if (newest === undefined) return;
   const protocol = protocolIn(newest);
   const target = targetVersion(protocol);
@@ -245,20 +254,20 @@ function showProtocol(rows: readonly StatusRow[]): void {
   for (const line of protocolLines(protocol, notReady)) say(line);
 }
 
-/** Warns if the committee of the newest epoch that a host is in tolerates no liar. */
-function warnOfNewest(rows: readonly StatusRow[]): void {
+/** Warns if the committee of the newest reported epoch tolerates no Byzantine writer. */
+function warnIfNewestIsWeak(rows: readonly StatusRow[]): void {
   const known = rows.flatMap(({ status }) => status ?? []);
   const newest = known.sort((a, b) => Number(b.epoch) - Number(a.epoch))[0];
   const { n, f, c, k } = Object(newest?.faults) as FaultBudget;
   if ([n, f, c].every(Number.isInteger)) warnIfWeak({ n, f, c, k });
 }
 
-/** Lists the hosts of which this one's opinion is not ok. */
-function thoughts(opinions: HostStatus["opinions"]): string {
+/** Lists the peers that a host does not consider ok. */
+function opinionsText(opinions: HostStatus["opinions"]): string {
   if (typeof opinions !== "object" || opinions === null) return "";
-  const odd = Object.entries(opinions).filter(([, opinion]) => opinion !== "ok");
-  if (odd.length === 0) return pc.green("all ok");
-  return odd
+  const notOk = Object.entries(opinions).filter(([, opinion]) => opinion !== "ok");
+  if (notOk.length === 0) return pc.green("all ok");
+  return notOk
     .map(([about, opinion]) => {
       const text = `${about} ${String(opinion)}`;
       return opinion === "unknown" ? pc.dim(text) : pc.yellow(text);

@@ -14,23 +14,29 @@ import { withRules } from "../lib/protocol-flag.ts";
 import { publicKeyIn } from "../lib/public-key.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
-/** Adds the options that say what kind of network begins. */
+/** Adds the options that configure a new network. */
 export function withGenesis(command: Command): Command {
   return withRules(command)
     .requiredOption("--name <name>", "name of the network")
     .option(
       "--administrator <key...>",
-      "public keys of the administrators, who grant rights and change the committee; without them, nobody ever can",
+      "public keys of the administrators, who grant rights and change the committee; without any, neither is ever possible",
     )
     .option("--consensus <name>", "consensus algorithm: dag, pbft or collector", "dag")
-    .option("--rule <row>", "commit rule of the dag: three, two or dual (default: three)")
+    .option(
+      "--rule <rule>",
+      "commit rule of the dag algorithm: three, two or dual (default: three)",
+    )
     .option(
       "--threshold <k>",
-      "administrators who must sign a change (default: a majority)",
+      "number of administrators who must sign a change (default: a majority)",
       Number,
     )
     .addOption(
-      new Option("--epoch <time>", "length of an epoch; never: only administrators end it")
+      new Option(
+        "--epoch <time>",
+        "length of an epoch, or never to let only administrators end one",
+      )
         .argParser(lengthFlag)
         // Writers change their keys at the end of an epoch, and new hosts start from the state there.
         .default(lengthFlag("7d"), "7d"),
@@ -66,8 +72,8 @@ export async function writeGenesis(
   const administrators = (options.administrator ?? []).map(publicKeyIn);
   for (const { name, http, address } of writers) refuseUnreachable(name, http, address);
   for (const [i, { name, nodeKey }] of writers.entries())
-    if (writers.findIndex((one) => one.nodeKey === nodeKey) !== i)
-      throw new ConfigError("USAGE", `the writer ${name} is named twice (--writer)`);
+    if (writers.findIndex((other) => other.nodeKey === nodeKey) !== i)
+      throw new ConfigError("USAGE", `the writer ${name} is listed twice in --writer`);
   const text = checkedGenesis({
     name: options.name,
     timeMs,
@@ -86,7 +92,7 @@ export async function writeGenesis(
     if (error.code !== "EEXIST") throw error;
     throw new ConfigError(
       "NOT_EMPTY",
-      `${resolve(options.out)} exists, and a genesis is never overwritten; name another file: --out`,
+      `${resolve(options.out)} exists, and a genesis is never overwritten; choose another file with --out`,
     );
   });
   if (administrators.length === 0)
@@ -97,13 +103,13 @@ export async function writeGenesis(
   warnIfWeak((await loadGenesis(options.out)).faults);
 }
 
-/** Throws GENESIS_ADDRESS if the addresses of a writer are ones that others cannot reach. */
+/** Throws GENESIS_ADDRESS if other hosts could not reach a writer's addresses. */
 export function refuseUnreachable(name: string, http: string, address: string): void {
   const isHttp = !/\s/.test(http) && URL.canParse(http) && !isAnyAddress(new URL(http).hostname);
   if (isHttp && !isAnyAddress(splitEndpoint(address).host)) return;
   throw new ConfigError(
     "GENESIS_ADDRESS",
-    `others cannot reach the writer ${name} at ${JSON.stringify(http)} and ${address}; put addresses that they can reach into its entry (smalti init --external, --net-external)`,
+    `others cannot reach the writer ${name} at ${JSON.stringify(http)} and ${address}; put public addresses into its entry (smalti init --external, --net-external)`,
   );
 }
 

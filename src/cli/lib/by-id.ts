@@ -1,34 +1,35 @@
 import { CodedError } from "../../core/base/index.ts";
 
-/** Fewest digits that name something. An unset variable in a script must not choose what happens to be there. */
+/** Minimum length of an id prefix. An unset variable in a script must not select an arbitrary item. */
 const digitsMin = 4;
 
 /**
- * Finds the only item whose id begins with these digits. Throws NOT_FOUND, or another code.
+ * Finds the only item whose id starts with `text`. Throws USAGE if the prefix is too short, and `options.code` (default
+ * NOT_FOUND) unless exactly one item matches.
  *
- * @param about - What the items are (`pending update`), and what to do if none is found.
+ * @param options - `what` names the items (`pending update`), and `next` is the advice in an error.
  */
 export function byId<T>(
   items: readonly T[],
   text: string,
-  about: {
+  options: {
     readonly idOf: (item: T) => string;
     readonly what: string;
     readonly next: string;
     readonly code?: string;
   },
 ): T {
-  const { idOf, what, next, code = "NOT_FOUND" } = about;
+  const { idOf, what, next, code = "NOT_FOUND" } = options;
   if (text.length < digitsMin)
     throw new CodedError(
       "USAGE",
-      `${JSON.stringify(text)} names no ${what}: pass at least ${digitsMin} digits of its id; ${next}`,
+      `${JSON.stringify(text)} is too short to identify the ${what}: pass at least ${digitsMin} digits of its id; ${next}`,
     );
-  const found = items.filter((item) => idOf(item).startsWith(text));
-  const [only] = found;
-  if (found.length === 1 && only !== undefined) return only;
+  const matches = items.filter((item) => idOf(item).startsWith(text));
+  const [only] = matches;
+  if (matches.length === 1 && only !== undefined) return only;
   throw new CodedError(
     code,
-    `${found.length === 0 ? "no" : "more than one"} ${what} begins with ${text}; ${next}`,
+    `${matches.length === 0 ? "no" : "more than one"} ${what} has an id that starts with ${text}; ${next}`,
   );
 }

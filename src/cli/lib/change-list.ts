@@ -7,25 +7,22 @@ import {
   type UpdateRecord,
 } from "../../core/mirror/index.ts";
 
-/**
- * Fetches the change list that an update names from any server that has it, and verifies that it is that list. Throws
- * NO_SERVER.
- */
+/** Fetches an update's change list from any server that has it, and verifies its digest. Throws NO_SERVER. */
 export async function changesOf(
   { tree, changes }: Pick<UpdateRecord, "tree" | "changes">,
   servers: readonly string[],
 ): Promise<{ readonly bytes: Uint8Array; readonly list: ChangeList }> {
-  const { answer } = await askAny(servers, async (server, signal) => {
+  const { answer: response } = await askAny(servers, async (server, signal) => {
     const url = `${server}/.smalti/blob/sha256/${changes.digest}`;
-    const wrong = (detail: string): Error => new ServerError(url, 200, "WRONG_BYTES", detail);
+    const invalid = (detail: string): Error => new ServerError(url, 200, "WRONG_BYTES", detail);
     const bytes = await askBytes(url, changes.bytes, { signal });
     if (changesDigest(bytes) !== changes.digest)
-      throw wrong("the change list is not the one that the publisher signed");
+      throw invalid("the change list is not the one that the publisher signed");
     const list = decodeChanges(bytes);
-    if (!list.ok) throw wrong(list.error.detail);
+    if (!list.ok) throw invalid(list.error.detail);
     // Writers refuse such an update.
-    if (list.value.tree !== tree) throw wrong("the change list is of another tree");
+    if (list.value.tree !== tree) throw invalid("the change list belongs to another tree");
     return { bytes, list: list.value };
   });
-  return answer;
+  return response;
 }

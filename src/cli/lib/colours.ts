@@ -8,7 +8,7 @@ export function hasColours(stream: { readonly isTTY?: boolean }, { env } = proce
   return stream.isTTY === true && terminal !== "dumb";
 }
 
-/** Styles of texts for people. */
+/** Colours and styles for terminal output. */
 export const pc: ReturnType<typeof picocolors.createColors> = picocolors.createColors(
   hasColours(process.stdout) || hasColours(process.stderr),
 );

@@ -28,7 +28,7 @@ import {
 } from "../../io/files/index.ts";
 import { type Format, note } from "./output.ts";
 
-/** Options shared by several verbs. */
+/** Options shared by several commands. */
 export interface CommonOptions {
   readonly home?: string;
   readonly genesis?: string;
@@ -36,7 +36,7 @@ export interface CommonOptions {
   readonly key?: string;
   readonly output?: Format;
   readonly state?: string;
-  /** Oldest state to accept, seconds since a quorum confirmed it. Only some verbs have this option. */
+  /** Oldest state to accept, in seconds since a quorum confirmed it. Only some commands have this option. */
   readonly maxAge?: number;
 }
 
@@ -49,7 +49,12 @@ export function withHome(command: Command): Command {
 }
 
 export function withOutput(command: Command): Command {
-  return command.option("-o, --output <format>", "table or json", parseFormat, "table");
+  return command.option(
+    "-o, --output <format>",
+    "output format: table or json",
+    parseFormat,
+    "table",
+  );
 }
 
 function parseFormat(text: string): Format {
@@ -62,37 +67,39 @@ export function withTrust(command: Command): Command {
   return withHome(command)
     .option(
       "--genesis <file>",
-      "genesis file of the network (default: SMALTI_GENESIS, or that of the home)",
+      "genesis file of the network (default: SMALTI_GENESIS, or the one in the home directory)",
     )
     .option(
       "--from <url...>",
-      "servers to ask; none of them is trusted (default: the writers of the genesis)",
+      "servers to query; they need not be trusted (default: the network's writers)",
       addServer,
     )
     .option(
       "--state <dir>",
-      "directory that remembers the newest height seen, to detect rollbacks (default: SMALTI_STATE, or ~/.local/state/smalti)",
+      "directory in which to record the newest height seen, to detect rollbacks (default: SMALTI_STATE, or ~/.local/state/smalti)",
     );
 }
 
-/** Parses a value of `--from`, which takes all words up to the next flag. An address without a scheme means HTTP. */
-function addServer(typed: string, before: readonly string[] | undefined): readonly string[] {
-  const text = typed.trim();
+/**
+ * Parses a value of `--from`, which takes all arguments up to the next option. An address without a scheme means HTTP.
+ */
+function addServer(argument: string, previous: readonly string[] | undefined): readonly string[] {
+  const text = argument.trim();
   const address = /^([\w.-]+|\[[0-9a-f:]+\]):\d{1,5}(\/.*)?$/i.test(text) ? `http://${text}` : text;
   if (!/^https?:\/\/./.test(address) || !URL.canParse(address))
     throw new ConfigError(
       "USAGE",
-      `--from takes addresses such as http://mirror.example:8080, not ${JSON.stringify(text.replace(/^.*@/s, "…@"))}. It reads every word up to the next flag: put other words before it`,
+      `--from takes addresses such as http://mirror.example:8080, not ${JSON.stringify(text.replace(/^.*@/s, "…@"))}. It takes every argument up to the next option, so put other arguments before it`,
     );
-  return [...(before ?? []), keepLoginOf(address)];
+  return [...(previous ?? []), keepLoginOf(address)];
 }
 
-/** Checks a tree's name; call it before reading files or asking servers. Throws USAGE. */
+/** Validates a tree name; call it before reading files or contacting servers. Throws USAGE. */
 export function checkTree(tree: string): void {
   if (!isTreeName(tree))
     throw new ConfigError(
       "USAGE",
-      `${JSON.stringify(tree)} cannot be a tree's name: letters, digits, dots, dashes, underscores and plus signs, starting with a letter or digit, at most 64 characters`,
+      `${JSON.stringify(tree)} is not a valid tree name: use letters, digits, dots, dashes, underscores and plus signs, starting with a letter or digit, at most 64 characters`,
     );
 }
 
@@ -103,7 +110,7 @@ export function secondsFlag(text: string): number {
   if (count === undefined)
     throw new ConfigError(
       "USAGE",
-      `expected a time such as 90s, 15m, 24h, 7d or none, not ${text}`,
+      `expected a duration such as 90s, 15m, 24h, 7d or none, not ${text}`,
     );
   return Number(count) * { s: 1, m: 60, h: 3600, d: 86_400 }[unit as "s" | "m" | "h" | "d"];
 }
@@ -114,8 +121,8 @@ export function lengthFlag(text: string): number {
 }
 
 /**
- * Saves the proofs that an error carries to the working directory, or to the one for temporary files if the first
- * cannot be written. Returns the files.
+ * Saves the proofs that an error carries to the working directory, or to the temporary directory if that fails. Returns
+ * the files.
  */
 export async function keepEvidence(error: unknown): Promise<readonly string[]> {
   if (!(error instanceof ForkError)) return [];
@@ -126,12 +133,12 @@ export async function keepEvidence(error: unknown): Promise<readonly string[]> {
       writeFile(file, wire, { flag: "wx" }).then(() => files.push(resolve(file)));
     await save(name)
       .catch(() => save(join(tmpdir(), name)))
-      .catch((why: unknown) => note(`smalti: cannot save the proof: ${String(why)}`));
+      .catch((cause: unknown) => note(`smalti: cannot save the proof: ${String(cause)}`));
   }
   return files;
 }
 
-/** The directory in which clients remember what they have seen. */
+/** The directory in which a client stores the newest state that it has seen. */
 export function stateDirectory(options: CommonOptions): string {
   const base = process.env["XDG_STATE_HOME"] || join(homedir(), ".local", "state");
   return options.state ?? process.env["SMALTI_STATE"] ?? join(base, "smalti");
@@ -153,8 +160,8 @@ export function genesisPath(options: CommonOptions): string {
 /** Throws GENESIS_MISSING for a value that names no file and looks like a secret, before another error repeats it. */
 export function refuseSecretAsGenesis(path: string | undefined): void {
   if (path === undefined || existsSync(path)) return;
-  const shown = describeSecretPath(path);
-  if (shown !== path) throw new ConfigError("GENESIS_MISSING", `no genesis at ${shown}`);
+  const redacted = describeSecretPath(path);
+  if (redacted !== path) throw new ConfigError("GENESIS_MISSING", `no genesis at ${redacted}`);
 }
 
 /** Loads the genesis and the epochs since then that this client knows. Everything is verified against them. */
@@ -165,7 +172,7 @@ export async function trustOf(options: CommonOptions): Promise<EpochTrust> {
   return EpochTrust.remembered({ network, verifier: new Ed25519Verifier() }, store);
 }
 
-/** Ignores system errors: without the file, the next run asks servers for the hops to the newest epoch again. */
+/** Ignores system errors: without the file, the next run fetches the hops (epoch-change proofs) again. */
 function lenientHops(file: HopFile): HopFile["write"] {
   return (hops) =>
     file.write(hops).catch((error: NodeJS.ErrnoException) => {
@@ -178,9 +185,9 @@ export function serversOf(options: CommonOptions, trust: Trust): readonly string
   return servers.map((server) => server.replace(/\/+$/, ""));
 }
 
-/** Warns of system errors and goes on without rollback detection. */
-function lenient(file: MarkFile): MarkStore {
-  const warned = (what: string) => (error: NodeJS.ErrnoException) => {
+/** Turns system errors into warnings, and continues without rollback detection. */
+function lenientMarks(file: MarkFile): MarkStore {
+  const warnAndIgnore = (what: string) => (error: NodeJS.ErrnoException) => {
     // A damaged file is an error: forgetting what was seen would allow a rollback.
     if (error.syscall === undefined) throw error;
     note(
@@ -189,24 +196,24 @@ function lenient(file: MarkFile): MarkStore {
     return undefined;
   };
   return {
-    read: () => file.read().catch(warned("cannot read what this client has seen from")),
-    write: (mark) => file.write(mark).catch(warned("cannot save what this client has seen to")),
+    read: () => file.read().catch(warnAndIgnore("cannot read the newest height seen from")),
+    write: (mark) => file.write(mark).catch(warnAndIgnore("cannot save the newest height seen to")),
   };
 }
 
-/** Makes a client that reports the servers it refused on standard error. */
+/** Creates a client that reports rejected servers on standard error. */
 export async function clientOf(
   options: CommonOptions,
 ): Promise<{ readonly trust: EpochTrust; readonly client: MirrorClient }> {
   const trust = await trustOf(options);
-  const onLie = ({ server, detail }: Lie): void => note(`smalti: refused ${server}: ${detail}`);
-  const marks = lenient(new MarkFile(stateDirectory(options), trust.network.group));
+  const onLie = ({ server, detail }: Lie): void => note(`smalti: rejected ${server}: ${detail}`);
+  const marks = lenientMarks(new MarkFile(stateDirectory(options), trust.network.group));
   const { maxAge: maxAgeS = Number.POSITIVE_INFINITY } = options;
   const servers = serversOf(options, trust);
   const file = new ClockFile(stateDirectory(options), trust.network.group);
   const onWrong = (aheadMs: number): void =>
     note(
-      `smalti: the clock of this machine is ${Math.abs(Math.round(aheadMs / 1000))} s ${aheadMs > 0 ? "behind" : "ahead of"} those of the writers, which count instead; see: smalti clock`,
+      `smalti: the clock of this machine is ${Math.abs(Math.round(aheadMs / 1000))} s ${aheadMs > 0 ? "behind" : "ahead of"} the writers' clocks; using their time instead; see: smalti clock`,
     );
   const clock = new WritersClock(trust, { file, onWrong });
   const client = new MirrorClient({ trust, servers, onLie, marks, maxAgeS, clock });

@@ -4,17 +4,20 @@ import { askJson } from "../../app/shared/http/index.ts";
 
 const mirrorsSchema = v.object({ mirrors: v.array(v.object({ url: v.string() })) });
 
-/** Returns the mirrors that more writers list than may lie. One server alone could invent a majority of them. */
+/** Returns the mirrors that at least `f + 1` writers list. A single server could invent a majority of fake mirrors. */
 export async function listedMirrors({ network }: Trust): Promise<readonly string[]> {
-  const answers = await Promise.allSettled(
+  const responses = await Promise.allSettled(
     network.writers.map(({ http }) =>
       askJson<unknown>(`${http}/.smalti/mirrors.json`, { timeoutMs: 3000 }),
     ),
   );
   const counts = new Map<string, number>();
-  for (const answer of answers) {
-    const read = v.safeParse(mirrorsSchema, answer.status === "fulfilled" ? answer.value : {});
-    const urls = new Set(read.success ? read.output.mirrors.map(({ url }) => url) : []);
+  for (const response of responses) {
+    const parsed = v.safeParse(
+      mirrorsSchema,
+      response.status === "fulfilled" ? response.value : {},
+    );
+    const urls = new Set(parsed.success ? parsed.output.mirrors.map(({ url }) => url) : []);
     for (const url of urls) counts.set(url, (counts.get(url) ?? 0) + 1);
   }
   const { f } = network.configuration.faults;

@@ -9,44 +9,46 @@ export { printable } from "./printable.ts";
 
 export type Format = "table" | "json";
 
+/** Prints a line of a command's result on standard output. */
 export function say(text: string): void {
   write(process.stdout, text);
 }
 
+/** Prints a line of progress, a warning or an error on standard error, with private keys redacted. */
 export function note(text: string): void {
   write(process.stderr, redactSecrets(text));
 }
 
-/** Prints a text for people. One of the two streams may be a terminal, and the other a file. */
+/** Prints human-readable text. Colours are decided per stream: one may be a terminal, and the other a file. */
 function write(stream: NodeJS.WriteStream, text: string): void {
-  const shown = printable(text);
-  stream.write(`${hasColours(stream) ? shown : stripVTControlCharacters(shown)}\n`);
+  const safe = printable(text);
+  stream.write(`${hasColours(stream) ? safe : stripVTControlCharacters(safe)}\n`);
 }
 
-/** Prints an event for machines: one line of JSON. */
+/** Prints a machine-readable event as one line of JSON. */
 export function sayEvent(event: object): void {
   process.stdout.write(`${printableJson(event)}\n`);
 }
 
-/** Prints the result for machines: one JSON document. */
+/** Prints a machine-readable result as one JSON document. */
 export function sayJson(value: unknown): void {
   process.stdout.write(`${printableJson(value, 2)}\n`);
 }
 
-/** Most rows laid out at once: the time that a layout takes grows with the square of its rows. */
+/** Maximum number of rows to lay out at once: layout time is quadratic in the number of rows. */
 const rowsAtOnce = 200;
 
 export function sayTable(head: readonly string[], rows: readonly (readonly string[])[]): void {
   const cells = rows.map((row) => row.map((cell) => printable(cell).replaceAll("\n", " ")));
   // Consecutive tables look like one if their columns have equal widths.
   const widths = head.map((title, i) =>
-    cells.reduce((most, row) => Math.max(most, columns(row[i] ?? "")), title.length),
+    cells.reduce((widest, row) => Math.max(widest, columns(row[i] ?? "")), title.length),
   );
   // The last column needs no padding.
   const colWidths = widths.slice(0, -1).map((width) => width + 2);
   const layout = rows.length > rowsAtOnce ? { colWidths } : {};
   for (let i = 0; i === 0 || i < cells.length; i += rowsAtOnce)
-    sayRows(i === 0 ? head : [], cells.slice(i, i + rowsAtOnce), layout);
+    printRows(i === 0 ? head : [], cells.slice(i, i + rowsAtOnce), layout);
 }
 
 /** Upper bound of the terminal columns that a text takes: a character beyond Latin may take two. */
@@ -54,7 +56,7 @@ function columns(text: string): number {
   return stripVTControlCharacters(text).replaceAll(/[^\0-\u024f]/gu, "  ").length;
 }
 
-function sayRows(
+function printRows(
   head: readonly string[],
   rows: readonly string[][],
   layout: { readonly colWidths?: number[] },

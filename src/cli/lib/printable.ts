@@ -1,4 +1,4 @@
-// Not through the room's index.ts: see main.ts.
+// Bypasses the module's index.ts: see main.ts.
 import { unseen } from "../../core/base/unseen.ts";
 import { pc } from "./colours.ts";
 
@@ -12,20 +12,20 @@ const unseenOnly = new RegExp(`(?!\\n)(?:${unseen})`, "gu");
 const login = /(\bhttps?:\/\/)[^\s/]*@/g;
 
 /**
- * Makes text from other hosts safe for a terminal: it cannot move the cursor, retitle the window or hide characters, and passwords in URLs stay secret.
- * Colours pass if `hasColours`.
+ * Makes text from other hosts safe for a terminal: it cannot move the cursor, retitle the window or hide characters,
+ * and passwords are removed from URLs. Colours are kept if `hasColours`.
  */
 export function printable(text: string, hasColours: boolean = pc.isColorSupported): string {
-  return text.replace(login, "$1").replace(special, (found) => {
-    const isColour = hasColours && found.startsWith(`${escapeSign}[`);
-    return isColour || found === "\n" || found === "\t" ? found : "\ufffd";
+  return text.replace(login, "$1").replace(special, (match) => {
+    const isColour = hasColours && match.startsWith(`${escapeSign}[`);
+    return isColour || match === "\n" || match === "\t" ? match : "\ufffd";
   });
 }
 
 /** Returns JSON of the value with every invisible character escaped, so that a terminal can show all of it. */
 export function printableJson(value: unknown, indent?: number): string {
-  return String(JSON.stringify(value, null, indent)).replace(unseenOnly, (found) =>
-    Array.from({ length: found.length }, (_, i) => found.charCodeAt(i))
+  return String(JSON.stringify(value, null, indent)).replace(unseenOnly, (match) =>
+    Array.from({ length: match.length }, (_, i) => match.charCodeAt(i))
       .map((unit) => `\\u${unit.toString(16).padStart(4, "0")}`)
       .join(""),
   );

@@ -8,6 +8,6 @@ export interface PrivateKeysFlag {
 export function allowPrivateKeysOption(): Option {
   return new Option(
     "--allow-private-keys",
-    "send private keys that are meant to be public, such as test fixtures; never the key that signs",
+    "allow content that contains private keys, such as test fixtures; the signing key is always refused",
   );
 }

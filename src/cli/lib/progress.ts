@@ -1,39 +1,39 @@
 import { SingleBar } from "cli-progress";
 import { bytesText, printable } from "./output.ts";
 
-/** What a piece of work counts. */
+/** The unit in which progress is counted. */
 export type Unit = "bytes" | "files" | "hosts";
 
 /** Where progress is shown: standard error, unless a test replaces it. */
 export type Screen = Pick<NodeJS.WriteStream, "isTTY" | "write">;
 
 export interface Progress {
-  /** `total` is undefined if nobody knows it yet. */
+  /** `total` is undefined while it is unknown. */
   update(done: number, total: number | undefined): void;
   /** Ends the work, whether it succeeded or not. */
   stop(): void;
 }
 
-/** Work that takes longer says so even where no bar can be shown, milliseconds. */
+/** Without a terminal, work that takes longer than this prints a line, milliseconds. */
 const longMs = 10_000;
-/** The speed is that of this time before now, milliseconds: the start may have been much faster. */
+/** The speed is averaged over this window, since the start may have been much faster. Milliseconds. */
 const windowMs = 10_000;
 /** Time between two samples of the speed, milliseconds. */
 const sampleEveryMs = 250;
 
 /**
- * Shows the progress of work on standard error: as a bar on a terminal; elsewhere, where every update would be a line
- * of some log, as one line once the work has taken long, and one at its end.
+ * Shows progress on standard error. A terminal gets a bar. Other output is usually a log, so it gets one line after ten
+ * seconds of work, and then one at the end.
  */
 export function progressBar(label: string, unit: Unit, screen: Screen = process.stderr): Progress {
-  const pace = new Pace(unit, Date.now());
-  return screen.isTTY ? barOn(screen, label, pace) : linesOn(screen, label, pace);
+  const meter = new ProgressMeter(unit, Date.now());
+  return screen.isTTY ? terminalProgress(screen, label, meter) : logProgress(screen, label, meter);
 }
 
-function barOn(screen: Screen, label: string, pace: Pace): Progress {
+function terminalProgress(screen: Screen, label: string, meter: ProgressMeter): Progress {
   const bar = new SingleBar({
-    format: () => printable(`${label} ${drawn(pace)}${pace.text(Date.now())}`),
-    // Whoever interrupts the command would be left without a cursor, or with a terminal that cuts lines off.
+    format: () => printable(`${label} ${drawBar(meter)}${meter.text(Date.now())}`),
+    // Otherwise an interrupted command would leave the terminal without a cursor, or without line wrapping.
     hideCursor: false,
     linewrap: true,
     stream: screen as NodeJS.WriteStream,
@@ -42,7 +42,7 @@ function barOn(screen: Screen, label: string, pace: Pace): Progress {
   let isStarted = false;
   return {
     update: (done, total) => {
-      pace.update(done, total, Date.now());
+      meter.update(done, total, Date.now());
       if (!isStarted) bar.start(0, 0);
       isStarted = true;
       bar.update(done);
@@ -56,32 +56,32 @@ function barOn(screen: Screen, label: string, pace: Pace): Progress {
 /** Characters of a bar. */
 const barLength = 20;
 
-/** The bar with its percentage; nothing while the total is unknown. */
-function drawn({ share }: Pace): string {
+/** Draws the bar with its percentage; empty while the total is unknown. */
+function drawBar({ share }: ProgressMeter): string {
   if (share === undefined) return "";
   const full = Math.floor(share * barLength);
   return `${"█".repeat(full)}${"░".repeat(barLength - full)} ${Math.floor(share * 100)}% `;
 }
 
-function linesOn(screen: Screen, label: string, pace: Pace): Progress {
-  const say = (text: string): void => void screen.write(`${printable(`${label}: ${text}`)}\n`);
+function logProgress(screen: Screen, label: string, meter: ProgressMeter): Progress {
+  const print = (text: string): void => void screen.write(`${printable(`${label}: ${text}`)}\n`);
   let isLong = false;
   const timer = setTimeout(() => {
     isLong = true;
-    say(`still at work (${pace.text(Date.now())})`);
+    print(`in progress (${meter.text(Date.now())})`);
   }, longMs);
   timer.unref();
   return {
-    update: (done, total) => pace.update(done, total, Date.now()),
+    update: (done, total) => meter.update(done, total, Date.now()),
     stop: () => {
       clearTimeout(timer);
-      if (isLong) say(`ended after ${timeText(pace.ageMs(Date.now()))} (${pace.amount})`);
+      if (isLong) print(`ended after ${timeText(meter.ageMs(Date.now()))} (${meter.amount})`);
     },
   };
 }
 
-/** Amount, speed and time left of some work. */
-class Pace {
+/** Tracks the amount done, the speed and the remaining time. */
+class ProgressMeter {
   readonly #unit: Unit;
   readonly #startedMs: number;
   readonly #samples: { readonly atMs: number; readonly done: number }[];
@@ -102,7 +102,7 @@ class Pace {
     while ((this.#samples[1]?.atMs ?? atMs) < atMs - windowMs) this.#samples.shift();
   }
 
-  /** The share that is done, 0 to 1; `undefined` if the total is unknown or nothing is to do. */
+  /** The fraction that is done, 0 to 1; `undefined` if the total is unknown or zero. */
   get share(): number | undefined {
     return this.#total === undefined || this.#total === 0
       ? undefined
@@ -123,11 +123,11 @@ class Pace {
   /** For example `1.2 GiB of 3.0 GiB, 12.3 MiB/s, 2 min left`. */
   text(atMs: number): string {
     if (this.#total === 0) return "finishing";
-    // Others may still have to do their part, such as the writers that order an update.
+    // Remote work may remain, such as the writers committing an update.
     if (this.#done === this.#total) return `${this.amount}, finishing`;
     const [oldest] = this.#samples;
     const ms = atMs - (oldest?.atMs ?? atMs);
-    // The first moments say nothing about the speed.
+    // The first second is too short to estimate the speed.
     const perS = ms < 1000 ? 0 : ((this.#done - (oldest?.done ?? 0)) / ms) * 1000;
     if (perS <= 0) return this.amount;
     const speed = `${amountText(perS < 10 ? Number(perS.toFixed(1)) : Math.round(perS), this.#unit)}/s`;

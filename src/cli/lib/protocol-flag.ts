@@ -14,16 +14,16 @@ export function withRules(command: Command): Command {
   return command
     .option(
       "--protocol <n>",
-      "protocol version; hosts of releases before 0.3.0 need 1",
+      "protocol version; use 1 if any host runs a release before 0.3.0",
       protocolFlag,
       protocolVersions.newest,
     )
     .option(
       "--embargoes",
-      "with --protocol 1: take releases under embargo from the beginning; later versions always do",
+      "with --protocol 1: enable embargoed releases; later versions always support them",
     )
     .option(
       "--joint-keys",
-      "with --protocol 1: allow threshold keys from the beginning; later versions always do",
+      "with --protocol 1: enable threshold keys; later versions always support them",
     );
 }

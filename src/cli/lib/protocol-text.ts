@@ -9,7 +9,7 @@ export function protocolIn({ protocol }: { readonly protocol?: unknown }): Proto
   return v.is(protocolSchema, protocol) ? protocol : { version: oldest, supported: oldest };
 }
 
-/** Says when a decided upgrade takes effect. */
+/** Describes when an approved upgrade takes effect. */
 export function plannedUpgradeText(version: number): string {
   return `protocol version ${version} takes effect with the next epoch; to end this one now: smalti epoch end`;
 }

@@ -1,7 +1,7 @@
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { isPublicKey, type PublicKey } from "../../core/base/index.ts";
 
-/** Reads a public key as people paste it: in capitals, or with blanks and line ends in it. Throws USAGE. */
+/** Parses a pasted public key, which may be in upper case or contain whitespace. Throws USAGE. */
 export function publicKeyIn(text: string): PublicKey {
   const key = text.replace(/\s+/g, "").toLowerCase();
   if (isPublicKey(key)) return key;

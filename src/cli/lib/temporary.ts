@@ -6,27 +6,27 @@ import { CodedError } from "../../core/base/index.ts";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
-/** Works with a directory for temporary files, and removes it, also if somebody ends the command. */
+/** Runs `work` with a temporary directory, and removes the directory afterwards, even if a signal ends the command. */
 export async function withTemporary<T>(
-  what: string,
+  purpose: string,
   work: (directory: string) => Promise<T>,
 ): Promise<T> {
   const directory = await mkdtemp(join(tmpdir(), "smalti-"));
-  const leave = (signal: NodeJS.Signals): void => {
+  const onSignal = (signal: NodeJS.Signals): void => {
     rmSync(directory, { recursive: true, force: true });
     process.kill(process.pid, signal);
   };
-  for (const signal of signals) process.once(signal, leave);
+  for (const signal of signals) process.once(signal, onSignal);
   try {
     return await work(directory);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
     throw new CodedError(
       "STORAGE_WRITE_FAILED",
-      `${tmpdir()} has no room for ${what}; name a directory on another disk: TMPDIR=/path`,
+      `${tmpdir()} has no space left for ${purpose}; set TMPDIR to a directory on another disk`,
     );
   } finally {
-    for (const signal of signals) process.off(signal, leave);
+    for (const signal of signals) process.off(signal, onSignal);
     await rm(directory, { recursive: true, force: true });
   }
 }

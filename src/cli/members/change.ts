@@ -37,12 +37,12 @@ import { plannedUpgradeText } from "../lib/protocol-text.ts";
 import { publicKeyIn } from "../lib/public-key.ts";
 import { newestReport, readEpochReport } from "./epoch-answer.ts";
 
-/** Options of verbs that administrators sign. */
+/** Options of commands that administrators sign. */
 export interface DeciderOptions extends CommonOptions {
   readonly signWith?: readonly string[];
 }
 
-/** Adds the options of a verb that administrators sign together. */
+/** Adds the options of a command that administrators sign. */
 export function withSigners(command: Command): Command {
   return withOutput(withTrust(command)).option(
     "--sign-with <file...>",
@@ -50,20 +50,20 @@ export function withSigners(command: Command): Command {
   );
 }
 
-/** Time to wait until a change is ordered, and between two polls, milliseconds. */
+/** How long to wait for a change to be committed, and the poll interval, milliseconds. */
 const timeoutMs = 30_000;
-const pauseMs = 300;
-/** A change that is not ordered within this time is submitted to the next server too, milliseconds. */
-const againMs = 3000;
+const pollMs = 300;
+/** A change that is not committed within this time is also submitted to the next server, milliseconds. */
+const resubmitMs = 3000;
 
 /**
- * Returns an epoch report that is as new as that of an honest host, among most servers: one that was away may not know what
- * was decided a moment ago. Nothing in it is verified.
+ * Queries most servers, and returns an epoch report that is at least as new as that of an honest host. A single host
+ * may have missed a recent decision. The report is not verified.
  */
 export async function epochReport(options: CommonOptions, trust: EpochTrust): Promise<EpochReport> {
   const servers = serversOf(options, trust);
   const reports = await mostOf(servers, reportOf);
-  // If none answers, this says why.
+  // If no server responded, `requestAny` throws an error with the reasons.
   return newestReport(reports, trust.network.faults.f) ?? (await askAny(servers, reportOf)).answer;
 }
 
@@ -72,20 +72,23 @@ export async function reportOf(server: string, signal: AbortSignal): Promise<Epo
   const options = { timeoutMs: 5000, signal };
   const report = readEpochReport(await askJson(`${server}/.smalti/epoch.json`, options));
   if (report !== undefined) return report;
-  throw new ServerError(server, 200, "MALFORMED", "the answer is not an epoch report");
+  throw new ServerError(server, 200, "MALFORMED", "the response is not an epoch report");
 }
 
-/** Returns the genesis advanced to the newest epoch that a server proves: the genesis may name no present writer. */
+/**
+ * Loads the genesis, and advances it to the newest epoch that a server proves: the writers of the genesis may all be
+ * gone.
+ */
 export async function newestTrust(options: CommonOptions): Promise<EpochTrust> {
   const trust = await trustOf(options);
-  // One of them may be behind, or lie.
-  await mostOf(serversOf(options, trust), (one, signal) =>
-    trust.advance(one, { timeoutMs: 3000, signal }),
+  // Any single server may be lagging or dishonest.
+  await mostOf(serversOf(options, trust), (server, signal) =>
+    trust.advance(server, { timeoutMs: 3000, signal }),
   );
   return trust;
 }
 
-/** Signs a change, submits it to the order, and prints the outcome. */
+/** Signs a change, submits it to consensus, and prints the outcome. */
 export async function decideChange(
   change: CommitteeChange,
   options: DeciderOptions,
@@ -93,7 +96,7 @@ export async function decideChange(
   await isDecided(change, options);
 }
 
-/** {@link decideChange}; returns whether the change needs no more signatures. */
+/** Like {@link proposeChange}, but returns whether the change has all the signatures that it needs. */
 export async function isDecided(
   change: CommitteeChange,
   options: DeciderOptions,
@@ -101,7 +104,7 @@ export async function isDecided(
   return decideWith(change, await signersOf(options), options);
 }
 
-/** {@link isDecided} with loaded keys. */
+/** {@link proposeAndCheck} with keys that are already loaded. */
 export async function decideWith(
   change: CommitteeChange,
   keys: readonly LoadedKey[],
@@ -114,7 +117,7 @@ export async function decideWith(
 
 /** The record of a new change. */
 export function newRecord(change: CommitteeChange, { network }: EpochTrust): ChangeRecord {
-  // Hosts compare it with the time of the order, which stands still while a network is idle.
+  // Hosts compare the deadline with consensus time, which stands still while a network is idle.
   const untilMs = Date.now() + limits.proposalMs / 2;
   return { group: network.group, nonce: randomBytes(16).toString("hex"), untilMs, change };
 }
@@ -133,18 +136,18 @@ export async function signProposedChange(text: string, options: DeciderOptions):
   if (own.every((key) => chosen.signers.includes(key)))
     throw new CodedError(
       "KNOWN_SIGNATURE",
-      `this key has signed the change before; it waits for ${chosen.missing} other administrator${chosen.missing === 1 ? "" : "s"}`,
+      `this key has already signed the change; it still needs ${chosen.missing} other administrator${chosen.missing === 1 ? "" : "s"}`,
     );
   const body = fromBase64(chosen.record) ?? new Uint8Array(0);
-  const by = { group: trust.network.group, signers: keys.map(({ signer }) => signer) };
-  const signed = signProposed(body, by);
+  const signing = { group: trust.network.group, signers: keys.map(({ signer }) => signer) };
+  const signed = signProposed(body, signing);
   if (!signed.ok) throw new CodedError(signed.error.code, signed.error.detail);
   if (signed.value.id !== chosen.id)
     throw new CodedError(
       "WRONG_PROOF",
-      "the change that the server sent does not have the id that it gives; ask another server with --from",
+      "the change that the server sent does not match its id; try another server with --from",
     );
-  // What the key signs. The server's description of it may be another one.
+  // Show what the key really signs: the server's description may differ.
   note(`signing: ${changeText(signed.value.record.change)}`);
   await submitChange(signed.value, { trust, options });
 }
@@ -161,23 +164,26 @@ interface Submission {
   readonly options: CommonOptions;
 }
 
-/** After this time, a command says for whom it waits, milliseconds. */
-const tellMs = 5000;
+/** Delay before a command prints what it is waiting for, milliseconds. */
+const progressDelayMs = 5000;
 
 /** Submits a signed change, and prints the outcome. Returns whether it needs no more signatures. */
-export async function submitChange(signed: SignedChange, by: Submission): Promise<boolean> {
-  const late = setTimeout(
-    () => note("waiting until a quorum of writers has ordered the change; see smalti status"),
-    tellMs,
+export async function submitChange(signed: SignedChange, submission: Submission): Promise<boolean> {
+  const progressTimer = setTimeout(
+    () => note("waiting for a quorum of writers to commit the change; see: smalti status"),
+    progressDelayMs,
   );
   try {
-    return await order(signed, by);
+    return await submitAndAwait(signed, submission);
   } finally {
-    clearTimeout(late);
+    clearTimeout(progressTimer);
   }
 }
 
-async function order(signed: SignedChange, { trust, options }: Submission): Promise<boolean> {
+async function submitAndAwait(
+  signed: SignedChange,
+  { trust, options }: Submission,
+): Promise<boolean> {
   const { id, wire } = signed;
   const { epoch } = trust.network;
   const headers = { "content-type": "application/octet-stream" };
@@ -193,13 +199,13 @@ async function order(signed: SignedChange, { trust, options }: Submission): Prom
     throw refusalIn(error, trust.network.faults.f + 1) ?? error;
   });
   const others = servers.filter((server) => server !== first.server);
-  const submitAgain = inTurn([...others, first.server], submitTo);
-  // One that lags behind knows of no outcome, so all are asked.
-  let asked = 0;
-  for (const startedMs = Date.now(); Date.now() < startedMs + timeoutMs; await sleep(pauseMs)) {
-    const turn = asked++ % servers.length;
-    const from = [...servers.slice(turn), ...servers.slice(0, turn)];
-    const outcome = await outcomeOf(signed, { trust, options: { ...options, from } });
+  const submitAgain = roundRobinResubmitter([...others, first.server], submitTo);
+  // A lagging server knows no outcome, so poll the servers in rotation.
+  let polls = 0;
+  for (const startedMs = Date.now(); Date.now() < startedMs + timeoutMs; await sleep(pollMs)) {
+    const index = polls++ % servers.length;
+    const from = [...servers.slice(index), ...servers.slice(0, index)];
+    const outcome = await fetchOutcome(signed, { trust, options: { ...options, from } });
     if (outcome === undefined) {
       await submitAgain();
       continue;
@@ -212,28 +218,28 @@ async function order(signed: SignedChange, { trust, options }: Submission): Prom
   }
   throw new CodedError(
     "NO_QUORUM",
-    `the change ${id} was not ordered within ${timeoutMs / 1000} s, but still may be; check with: smalti member plan`,
+    `the change ${id} was not committed within ${timeoutMs / 1000} s, but still may be; check with: smalti member plan`,
   );
 }
 
 /**
- * Returns a function that submits to the next server once {@link againMs} have passed since the last time. A server may
- * accept a change and lose it: it lies, lags behind, or stops.
+ * Returns a function that submits to the next server if {@link resubmitMs} have passed since the last submission. A
+ * server may accept a change and then lose it, because it is dishonest, lags or crashes.
  */
-function inTurn(
+function roundRobinResubmitter(
   servers: readonly string[],
   submitTo: (server: string) => Promise<unknown>,
 ): () => Promise<void> {
-  let [turn, lastMs] = [0, Date.now()];
+  let [index, lastMs] = [0, Date.now()];
   return async () => {
-    const next = servers[turn % servers.length];
-    if (next === undefined || Date.now() < lastMs + againMs) return;
-    [turn, lastMs] = [turn + 1, Date.now()];
+    const next = servers[index % servers.length];
+    if (next === undefined || Date.now() < lastMs + resubmitMs) return;
+    [index, lastMs] = [index + 1, Date.now()];
     await submitTo(next).catch(() => undefined);
   };
 }
 
-/** Waits for the next epoch if a decided change ends this one, or says when an upgrade takes effect. */
+/** Waits for the next epoch if an approved change ends this one, or prints when an upgrade takes effect. */
 async function followUp(
   change: CommitteeChange,
   { trust, options }: Submission,
@@ -243,23 +249,23 @@ async function followUp(
   if (change.kind === "upgrade" && administrators.length > 0)
     note(plannedUpgradeText(change.version));
   else if (change.kind === "upgrade" || change.kind === "end-epoch")
-    await nextEpoch(epoch, options);
+    await awaitNextEpoch(epoch, options);
 }
 
 /** Waits until the next epoch has begun: commands that follow expect its writers. */
-async function nextEpoch(epoch: number, options: CommonOptions): Promise<void> {
-  for (const startedMs = Date.now(); Date.now() < startedMs + timeoutMs; await sleep(pauseMs)) {
+async function awaitNextEpoch(epoch: number, options: CommonOptions): Promise<void> {
+  for (const startedMs = Date.now(); Date.now() < startedMs + timeoutMs; await sleep(pollMs)) {
     const { network } = await newestTrust(options);
     if (network.epoch > epoch) return note(`epoch ${network.epoch} has begun`);
   }
   note(`epoch ${epoch} is still ending; see: smalti epoch show`);
 }
 
-/** The likely reasons of a refusal. The log records only its code. */
+/** The likely reasons for a refusal. The transparency log records only its code. */
 function refusalHint({ kind }: CommitteeChange): string {
   return kind === "joint-key"
     ? "the name is taken, there are too many keys, or a writer would get no share; see smalti key ls and smalti status"
-    : "something else was decided meanwhile; see smalti member plan";
+    : "a conflicting change was decided in the meantime; see smalti member plan";
 }
 
 interface Outcome {
@@ -269,37 +275,37 @@ interface Outcome {
 }
 
 /**
- * Returns whether a change was decided, proven by its receipt, or waits for signatures, as the report says. `undefined`
- * until it is ordered. Throws REFUSED.
+ * Returns whether a change was decided (proven by its receipt) or needs more signatures (according to the epoch
+ * report). Returns `undefined` until the change is committed. Throws REFUSED.
  */
-async function outcomeOf(
+async function fetchOutcome(
   { id, record, signatures }: SignedChange,
   { trust, options }: Submission,
 ): Promise<Outcome | undefined> {
-  const { answer } = await askAny(serversOf(options, trust), async (server) => {
+  const { answer: response } = await askAny(serversOf(options, trust), async (server) => {
     const { state, receipt } = await askJson<{ state?: unknown; receipt?: unknown }>(
       `${server}/.smalti/v1/updates/${id}`,
       { timeoutMs: 5000 },
     );
     if (state !== "settled") return { state };
-    // It may stop before it has shown the epoch of the receipt. Then another one does.
-    const found = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
-    if (found.ok) return { state, decision: found.value };
-    throw new ServerError(server, 200, found.error.code, found.error.detail);
+    // The server may stop before it has proven the receipt's epoch. The next server is tried then.
+    const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
+    if (verified.ok) return { state, decision: verified.value };
+    throw new ServerError(server, 200, verified.error.code, verified.error.detail);
   });
-  const { state, decision } = answer;
+  const { state, decision } = response;
   if (decision?.outcome === "published") return { state: "decided", missing: 0, text: "decided" };
   if (decision !== undefined)
     throw new CodedError(
       "REFUSED",
-      `the order refused the change (${decision.conflicts.join("; ")}): ${refusalHint(record.change)}`,
+      `the writers refused the change (${decision.conflicts.join("; ")}): ${refusalHint(record.change)}`,
     );
   if (state === "finished") return undefined;
   const { proposals } = await epochReport(options, trust);
-  const waiting = proposals.find((one) => one.id === id);
-  // The report counts signatures as missing until they are ordered.
-  const isHere = signatures.every(([key]) => waiting?.signers.includes(key) === true);
-  if (waiting === undefined || !isHere) return undefined;
+  const waiting = proposals.find((proposal) => proposal.id === id);
+  // The report counts signatures as missing until they are committed.
+  const hasOwnSignatures = signatures.every(([key]) => waiting?.signers.includes(key) === true);
+  if (waiting === undefined || !hasOwnSignatures) return undefined;
   const { missing } = waiting;
   return {
     state: "waits",
@@ -308,36 +314,36 @@ async function outcomeOf(
   };
 }
 
-/** Finds a writer by its name, or by at least 8 first digits of its node key. Throws NOT_FOUND. */
+/** Finds a writer by its name, or by at least the first 8 digits of its node key. Throws NOT_FOUND. */
 export function memberNamed(members: readonly Member[], text: string): Member {
-  const found = members.filter(
+  const matches = members.filter(
     ({ name, nodeKey }) => name === text || (text.length >= 8 && nodeKey.startsWith(text)),
   );
-  const [member] = found;
-  if (found.length === 1 && member !== undefined) return member;
+  const [member] = matches;
+  if (matches.length === 1 && member !== undefined) return member;
   throw new CodedError(
     "NOT_FOUND",
-    `${found.length === 0 ? "no" : "more than one"} writer matches ${text}; the writers are: ${members.map(({ name }) => name).join(", ")}`,
+    `${matches.length === 0 ? "no" : "more than one"} writer matches ${text}; the writers are: ${members.map(({ name }) => name).join(", ")}`,
   );
 }
 
-/** Parses public keys for commander, one per word. */
+/** Parses public keys for commander, one per argument. */
 export const publicKeyFlag = (
   text: string,
-  before: readonly PublicKey[] = [],
-): readonly PublicKey[] => [...before, publicKeyIn(text)];
+  previous: readonly PublicKey[] = [],
+): readonly PublicKey[] => [...previous, publicKeyIn(text)];
 
 /** Labels of a host, in the order of the flags. */
 export type Labelled = readonly (readonly [LabelName, string])[];
 
-/** Parses labels such as `operator=example` for commander, one per word. */
-export function labelFlag(text: string, before: Labelled = []): Labelled {
+/** Parses labels such as `operator=example` for commander, one per argument. */
+export function labelFlag(text: string, previous: Labelled = []): Labelled {
   const [, name, value = ""] = /^(\w+)=(.{0,64})$/.exec(text) ?? [];
-  const label = labelNames.find((one) => one === name);
+  const label = labelNames.find((known) => known === name);
   if (label === undefined)
     throw new ConfigError(
       "USAGE",
       `--label takes NAME=VALUE such as operator=example, not ${text}; names: ${labelNames.join(", ")}`,
     );
-  return [...before, [label, value]];
+  return [...previous, [label, value]];
 }

@@ -53,35 +53,48 @@ const schema = v.object({
 
 /** Parses the epoch report of an untrusted server. Returns `undefined` if it is malformed. */
 export function readEpochReport(json: unknown): EpochReport | undefined {
-  const read = v.safeParse(schema, json);
+  const parsed = v.safeParse(schema, json);
   // The schema mirrors the type, and its checks are those of the branded fields.
-  return read.success && isFlat(read.output) ? (read.output as unknown as EpochReport) : undefined;
+  return parsed.success && isShallow(parsed.output)
+    ? (parsed.output as unknown as EpochReport)
+    : undefined;
 }
 
-/** Whether a value is nested no deeper than a report is. Reports are compared as text, which takes a call per level. */
-function isFlat(value: unknown, levels = 16): boolean {
+/**
+ * Whether a value is nested no deeper than a valid report. Reports are compared as JSON, and serialising recurses once
+ * per level.
+ */
+function isShallow(value: unknown, levels = 16): boolean {
   if (typeof value !== "object" || value === null) return true;
-  return levels > 0 && Object.values(value).every((one) => isFlat(one, levels - 1));
+  return levels > 0 && Object.values(value).every((child) => isShallow(child, levels - 1));
 }
 
-/** What administrators decided, as a report has it. Hosts differ in the rest while all goes on. */
-const decided = ({ configuration, planned, proposals }: EpochReport): string =>
+/** The administrators' decisions in a report. The other fields differ between hosts while the network is active. */
+const decisionsKey = ({ configuration, planned, proposals }: EpochReport): string =>
   JSON.stringify([configuration, planned, proposals]);
 
-/** All of a report but for who made it, and when. Hosts agree on it while nothing happens. */
-const whole = ({ host: _, nowMs: __, protocol, ...rest }: EpochReport): string =>
+/** A report without its author and time. Hosts agree on this while the network is idle. */
+const contentKey = ({ host: _, nowMs: __, protocol, ...rest }: EpochReport): string =>
   JSON.stringify([rest, protocol?.version ?? 1, protocol?.planned]);
 
 /**
- * Returns a report that is as new as that of an honest host, among those on which more than `f` hosts agree, or else on
- * whose decisions they agree. If there are none, because something is being decided just now or few answered, among all. Up to `f` of them may lie.
+ * Picks a report that is at least as new as that of an honest host, given that up to `f` reports may be false. Prefers
+ * reports on which more than `f` hosts agree completely, then those on whose decisions they agree. If there are none,
+ * because a decision is in progress or few hosts responded, picks among all.
  */
 export function newestReport(reports: readonly EpochReport[], f: number): EpochReport | undefined {
   const newest = reports.toSorted(
     (a, b) => b.configuration.epoch - a.configuration.epoch || b.nowMs - a.nowMs,
   );
-  const sharing = (among: readonly EpochReport[], part: typeof decided): readonly EpochReport[] =>
-    among.filter((one) => among.filter((other) => part(other) === part(one)).length > f);
-  const shared = sharing(newest, decided);
-  return sharing(shared, whole)[f] ?? shared[f] ?? newest[Math.min(f, newest.length - 1)];
+  const confirmedBy = (
+    candidates: readonly EpochReport[],
+    toKey: typeof decisionsKey,
+  ): readonly EpochReport[] =>
+    candidates.filter(
+      (report) => candidates.filter((other) => toKey(other) === toKey(report)).length > f,
+    );
+  const agreeing = confirmedBy(newest, decisionsKey);
+  return (
+    confirmedBy(agreeing, contentKey)[f] ?? agreeing[f] ?? newest[Math.min(f, newest.length - 1)]
+  );
 }

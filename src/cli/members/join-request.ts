@@ -3,7 +3,7 @@ import { jsonPart } from "../../core/base/index.ts";
 import type { JoinRequest } from "../../core/committee/index.ts";
 import { readSaved } from "../../io/files/index.ts";
 
-/** Reads the request of a host that is to become a writer, from a file or a mail that may have other lines around it. */
+/** Reads a host's request to become a writer from a file. The file may have other lines around it, as an email does. */
 export async function requestIn(file: string): Promise<JoinRequest> {
   return parseJoinRequest(jsonPart(await readSaved(file)), file);
 }

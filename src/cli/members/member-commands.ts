@@ -38,9 +38,9 @@ import { requestIn } from "./join-request.ts";
 import { refoundCommand } from "./refound-commands.ts";
 import { protocolOverview, upgradeCommand } from "./upgrade-command.ts";
 
-/** Verbs for the committee and its epochs: `member`, `epoch`. */
+/** Commands for the committee and its epochs: `member` and `epoch`. */
 export function memberCommands(program: Command): void {
-  const member = program.command("member").description("list and change the writers");
+  const member = program.command("member").description("list, add, remove and replace the writers");
   withOutput(
     withTrust(member.command("ls").description("list the writers of the current epoch")),
   ).action(list);
@@ -54,11 +54,11 @@ export function memberCommands(program: Command): void {
   withOutput(
     withTrust(member.command("history").description("list the committees of all epochs")),
   ).action(history);
-  changing(member);
+  changeCommands(member);
   epochCommands(program);
 }
 
-function changing(member: Command): void {
+function changeCommands(member: Command): void {
   withSigners(
     member
       .command("add <request>")
@@ -68,31 +68,33 @@ function changing(member: Command): void {
   );
   withSigners(member.command("remove <writer>").description("remove a writer")).action(
     async (text: string, options: DeciderOptions) => {
-      const { nodeKey } = memberNamed(await membersNow(options), text);
+      const { nodeKey } = memberNamed(await currentMembers(options), text);
       return decideChange({ kind: "remove", nodeKey }, options);
     },
   );
   withSigners(
     member.command("replace <writer> <request>").description("replace a writer by another host"),
   ).action(async (text: string, file: string, options: DeciderOptions) => {
-    const { nodeKey } = memberNamed(await membersNow(options), text);
+    const { nodeKey } = memberNamed(await currentMembers(options), text);
     return decideChange({ kind: "replace", nodeKey, join: await requestIn(file) }, options);
   });
   withSigners(
     member
       .command("describe <writer>")
-      .description(
-        "change a writer's addresses, and the labels that show what it shares with others",
-      ),
+      .description("change a writer's addresses or its failure-domain labels"),
   )
-    .option("--address <host:port>", "address of its links")
+    .option("--address <host:port>", "address at which other writers connect to it")
     .option("--http <url>", "URL of its HTTP service")
-    .option("--label <name=value...>", `labels; names: ${labelNames.join(", ")}`, labelFlag)
+    .option(
+      "--label <name=value...>",
+      `failure-domain labels; names: ${labelNames.join(", ")}`,
+      labelFlag,
+    )
     .action(describe);
   withSigners(
     member
       .command("rotate-keys")
-      .description("end the epoch, so that every writer changes its keys"),
+      .description("end the epoch, so that every writer rotates its keys"),
   ).action((options: DeciderOptions) => decideChange({ kind: "end-epoch" }, options));
   withSigners(
     member
@@ -104,7 +106,7 @@ function changing(member: Command): void {
   ).action(withdraw);
 }
 
-async function membersNow(options: CommonOptions): Promise<EpochConfiguration["members"]> {
+async function currentMembers(options: CommonOptions): Promise<EpochConfiguration["members"]> {
   return (await newestTrust(options)).network.configuration.members;
 }
 
@@ -115,7 +117,7 @@ interface DescribeOptions extends DeciderOptions {
 }
 
 async function describe(text: string, options: DescribeOptions): Promise<void> {
-  const member = memberNamed(await membersNow(options), text);
+  const member = memberNamed(await currentMembers(options), text);
   const { address = member.address, http = member.http, label = [] } = options;
   const labels = { ...member.labels, ...Object.fromEntries(label) };
   const { nodeKey } = member;
@@ -125,7 +127,7 @@ async function describe(text: string, options: DescribeOptions): Promise<void> {
 async function withdraw(text: string, options: DeciderOptions): Promise<void> {
   const { planned, proposals } = await epochReport(options, await newestTrust(options));
   const { id } = byId([...planned, ...proposals], text, {
-    idOf: (one) => one.id,
+    idOf: (change) => change.id,
     what: "change",
     next: "list them with: smalti member plan",
     code: "USAGE",
@@ -133,7 +135,7 @@ async function withdraw(text: string, options: DeciderOptions): Promise<void> {
   return decideChange({ kind: "withdraw", id }, options);
 }
 
-// ── looking ──
+// ── queries ──
 
 async function list(options: CommonOptions): Promise<void> {
   const { configuration } = (await newestTrust(options)).network;
@@ -157,12 +159,12 @@ async function list(options: CommonOptions): Promise<void> {
 async function showPlan(options: CommonOptions): Promise<void> {
   const report = await epochReport(options, await newestTrust(options));
   if (options.output === "json") return sayJson(report);
-  say(`as reported by ${report.host}; none of it is verified until it is decided`);
-  tellChanges(report);
-  tellNext(report);
+  say(`as reported by ${report.host} (not verified)`);
+  printChanges(report);
+  printNextEpoch(report);
 }
 
-function tellChanges({ planned, proposals, joining }: EpochReport): void {
+function printChanges({ planned, proposals, joining }: EpochReport): void {
   if (planned.length + proposals.length === 0) return say("nothing is planned");
   sayTable(
     ["change", "what", "state"],
@@ -172,24 +174,24 @@ function tellChanges({ planned, proposals, joining }: EpochReport): void {
         change,
         impossible === undefined
           ? waits === true
-            ? "waits for hosts that join"
+            ? "waiting for joining hosts"
             : "planned"
-          : `waits: ${impossible}`,
+          : `blocked: ${impossible}`,
       ]),
       ...proposals.map(({ id, change, missing }) => [
         id.slice(0, 16),
         change,
-        `lacks ${missing} signature${missing === 1 ? "" : "s"}`,
+        `needs ${missing} more signature${missing === 1 ? "" : "s"}`,
       ]),
     ],
   );
   for (const { name, isReady } of joining)
     say(
-      `${name} is ${isReady ? "ready" : "not ready yet: it cannot become a writer before it has all data"}`,
+      `${name} is ${isReady ? "ready" : "not ready yet: it must catch up before it can become a writer"}`,
     );
 }
 
-function tellNext(report: EpochReport): void {
+function printNextEpoch(report: EpochReport): void {
   if ("fault" in report.next)
     return say(`the epoch cannot end with these changes: ${report.next.fault}`);
   const { configuration } = report.next;
@@ -201,21 +203,21 @@ function tellNext(report: EpochReport): void {
   for (const key of report.convictedKept) {
     const name = configuration.members.find(({ nodeKey }) => nodeKey === key)?.name ?? key;
     note(
-      `${name} is convicted but stays, since a smaller committee would tolerate fewer liars: replace it, or add a writer`,
+      `${name} is convicted but stays, since a smaller committee would tolerate fewer Byzantine writers: replace it, or add a writer`,
     );
   }
-  for (const warning of report.warnings) note(`not independent: ${warning}`);
+  for (const warning of report.warnings) note(`shared failure domain: ${warning}`);
 }
 
 async function history(options: CommonOptions): Promise<void> {
   const { network } = await newestTrust(options);
-  const rows = lineageOf(network).map((one) => ({
-    epoch: one.epoch,
-    group: one.group,
-    since: new Date(one.startMs).toISOString(),
-    size: one.parent?.at.size ?? 0,
-    faults: one.faults,
-    members: one.writers.map(({ name }) => name),
+  const rows = lineageOf(network).map((epochNetwork) => ({
+    epoch: epochNetwork.epoch,
+    group: epochNetwork.group,
+    since: new Date(epochNetwork.startMs).toISOString(),
+    size: epochNetwork.parent?.at.size ?? 0,
+    faults: epochNetwork.faults,
+    members: epochNetwork.writers.map(({ name }) => name),
   }));
   if (options.output === "json") return sayJson(rows);
   sayTable(
@@ -234,7 +236,9 @@ async function history(options: CommonOptions): Promise<void> {
 // ── epochs ──
 
 function epochCommands(program: Command): void {
-  const epoch = program.command("epoch").description("show and change epochs and their committees");
+  const epoch = program
+    .command("epoch")
+    .description("show and manage epochs, the periods in which the set of writers is fixed");
   withOutput(
     withTrust(
       epoch.command("show").description("show the current epoch and its window of vulnerability"),
@@ -242,21 +246,27 @@ function epochCommands(program: Command): void {
   ).action(showEpoch);
   withOutput(
     withTrust(
-      epoch.command("verify").description("verify every step from the genesis to this epoch"),
+      epoch
+        .command("verify")
+        .description("verify every epoch change from the genesis to the current epoch"),
     ),
   ).action(verifyEpochs);
   withSigners(epoch.command("end").description("end the epoch, and apply planned changes")).action(
     (options: DeciderOptions) => decideChange({ kind: "end-epoch" }, options),
   );
   withSigners(
-    epoch.command("rule").description("change the fault budget or the algorithm of the next epoch"),
+    epoch
+      .command("rule")
+      .description(
+        "change the number of tolerated faults or the consensus algorithm, from the next epoch on",
+      ),
   )
     .requiredOption("--writers <n>", "number of writers", Number)
-    .requiredOption("--faults <f>", "writers that may lie", Number)
-    .option("--crashes <c>", "further writers that may crash", Number, 0)
-    .option("--slack <k>", "slack of the dual rule", Number, 0)
+    .requiredOption("--faults <f>", "number of Byzantine writers to tolerate", Number)
+    .option("--crashes <c>", "number of additional crashed writers to tolerate", Number, 0)
+    .option("--slack <k>", "spare writers for the dual commit rule: n = 3f + 2c + k + 1", Number, 0)
     .option("--consensus <name>", "consensus algorithm (default: the current one)")
-    .option("--parameters <json>", "its parameters; for the dag: rule, leadersPerRound")
+    .option("--parameters <json>", "parameters of the algorithm; for dag: rule, leadersPerRound")
     .action(changeRule);
   upgradeCommand(epoch);
   refoundCommand(epoch);
@@ -264,7 +274,7 @@ function epochCommands(program: Command): void {
     epoch
       .command("length <time>")
       .description(
-        "end epochs automatically after this time, such as 7d; never: only administrators end them",
+        "end epochs automatically after this time, such as 7d; with never, only administrators end them",
       ),
   ).action((text: string, options: DeciderOptions) =>
     decideChange({ kind: "length", lengthMs: lengthFlag(text) }, options),
@@ -293,13 +303,13 @@ interface RuleOptions extends DeciderOptions {
 async function changeRule(options: RuleOptions): Promise<void> {
   const { writers: n, faults: f, crashes: c, slack: k } = options;
   const { configuration } = (await newestTrust(options)).network;
-  const present = configuration.consensus.algorithm;
-  const { consensus: algorithm = present } = options;
-  const isSame = algorithm === present;
-  const usual = isSame ? configuration : consensusOf(n, { consensus: algorithm });
+  const current = configuration.consensus.algorithm;
+  const { consensus: algorithm = current } = options;
+  const isSame = algorithm === current;
+  const base = isSame ? configuration : consensusOf(n, { consensus: algorithm });
   const parameters =
     options.parameters === undefined
-      ? usual.consensus.parameters
+      ? base.consensus.parameters
       : v.parse(v.pipe(v.string(), v.parseJson()), options.parameters);
   if (options.parameters !== undefined) refuseIgnored({ n, f, c, k }, { algorithm, parameters });
   if (algorithm === dag.name) refuseStalling({ n, f, c, k }, parameters);
@@ -314,8 +324,8 @@ function refuseIgnored(
   budget: FaultBudget,
   { algorithm: name, parameters }: EpochConfiguration["consensus"],
 ): void {
-  const algorithm = algorithms.find((one) => one.name === name);
-  // The writers refuse other sizes, and say why.
+  const algorithm = algorithms.find((known) => known.name === name);
+  // The writers refuse other sizes with their own error.
   const isSize =
     Number.isInteger(budget.n) && budget.n >= 1 && budget.n <= limits.committeeWritersMax;
   if (algorithm === undefined || !isSize || !isFractionBudget(budget)) return;
@@ -329,14 +339,14 @@ function refuseIgnored(
   );
 }
 
-/** Throws USAGE for a rule that is safe, but that writers which are down could stop. */
+/** Throws USAGE for a rule that is safe, but can stall while writers are down. */
 function refuseStalling(budget: FaultBudget, parameters: unknown): void {
-  const said = dagParametersOf(parameters);
-  const rule = said.ok ? commitRule(said.value.rule, budget) : said;
+  const parsed = dagParametersOf(parameters);
+  const rule = parsed.ok ? commitRule(parsed.value.rule, budget) : parsed;
   if (rule.ok && mayStall(rule.value))
     throw new ConfigError(
       "USAGE",
-      `if ${budget.f + budget.c} of these ${budget.n} writers are down, the order may stop for ever; add a writer, and --slack 1`,
+      `if ${budget.f + budget.c} of these ${budget.n} writers are down, consensus may stall forever; add a writer, and pass --slack 1`,
     );
 }
 
@@ -371,7 +381,7 @@ async function showEpoch(options: CommonOptions): Promise<void> {
     );
   say(windowText(report, quorum));
   for (const line of lines) say(line);
-  // Operators read here whether they may stop a writer that they replaced.
+  // This tells operators whether they may stop a writer that they replaced.
   const sources = { network: trust.network, servers: serversOf(options, trust) };
   for (const { kind, why, next } of epoch === 0 ? [] : await secretFindings(sources))
     if (kind === "unconfirmed" || kind === "not-received") say(`${why}: ${next}`);
@@ -384,13 +394,13 @@ function windowText(
 ): string {
   const hours = ((Math.max(nowMs, sinceMs) - sinceMs) / 3_600_000).toFixed(1);
   const { epoch, members, faults } = configuration;
-  const open = `at most ${faults.f} of these ${members.length} writers may be compromised before the next epoch begins; this window is ${hours} h old`;
-  if (epoch === 0) return open;
+  const currentText = `at most ${faults.f} of these ${members.length} writers may be compromised before the next epoch begins; this window is ${hours} h old`;
+  if (epoch === 0) return currentText;
   const isClosed = erased.length >= quorum;
-  const before = isClosed
-    ? `epoch ${epoch - 1} is closed: ${erased.length} writers say that its keys are erased`
-    : `epoch ${epoch - 1} is still open: ${erased.length} of the ${quorum} writers needed say that its keys are erased`;
-  return `${open}\n${before}`;
+  const previousText = isClosed
+    ? `epoch ${epoch - 1} is closed: ${erased.length} writers report that they erased its keys`
+    : `epoch ${epoch - 1} is still open: ${erased.length} of the ${quorum} writers needed report that they erased its keys`;
+  return `${currentText}\n${previousText}`;
 }
 
 async function verifyEpochs(options: CommonOptions): Promise<void> {
@@ -403,17 +413,17 @@ async function verifyEpochs(options: CommonOptions): Promise<void> {
       group: network.group,
       steps: lineage.length - 1,
     });
-  for (const one of lineage.slice(1)) {
-    const refounded = one.parent?.at.refounded;
+  for (const successor of lineage.slice(1)) {
+    const refounded = successor.parent?.at.refounded;
     if (refounded !== undefined) {
       const at = new Date(refounded.timeMs).toISOString();
       say(
-        `epoch ${one.epoch}: founded anew at ${at} from leaf ${one.parent?.at.size}, by ${refounded.signers.length} administrator${refounded.signers.length === 1 ? "" : "s"}: the previous committee was lost`,
+        `epoch ${successor.epoch}: refounded at ${at} from leaf ${successor.parent?.at.size}, by ${refounded.signers.length} administrator${refounded.signers.length === 1 ? "" : "s"}: the previous committee was lost`,
       );
       continue;
     }
     say(
-      `epoch ${one.epoch}: named by the log at leaf ${one.parent?.at.size}, which ${one.parent?.network.quorum} of the ${one.parent?.network.writers.length} previous writers cosigned`,
+      `epoch ${successor.epoch}: recorded in the transparency log at leaf ${successor.parent?.at.size}, which ${successor.parent?.network.quorum} of the ${successor.parent?.network.writers.length} previous writers cosigned`,
     );
   }
   say(`epoch ${network.epoch} follows from the genesis`);

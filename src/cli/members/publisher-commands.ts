@@ -38,11 +38,11 @@ interface RightsOptions extends CommonOptions {
   readonly until?: number;
 }
 
-/** Verbs for the rights of publishers, and for updates that several of them must sign. */
+/** Commands for publishers' rights, and for updates that several publishers must sign. */
 export function publisherCommands(program: Command): void {
   const publisher = program
     .command("publisher")
-    .description("rights of publishers: who may write which tree");
+    .description("manage publishers: which keys may write which trees");
   withOutput(
     withTrust(
       publisher
@@ -51,10 +51,10 @@ export function publisherCommands(program: Command): void {
     ),
   )
     .option("--key <file>", "key file of the administrator")
-    .option("--name <name>", "name shown to people", "publisher")
-    .option("--per-hour <updates>", "most updates accepted from the key in an hour", natural)
+    .option("--name <name>", "display name of the publisher", "publisher")
+    .option("--per-hour <updates>", "maximum number of updates per hour from this key", natural)
     .option("--until <time>", "let the right expire after this time, such as 90d", secondsFlag)
-    .option("--with <key...>", "public keys that share this right", publicKeyFlag)
+    .option("--with <key...>", "other public keys that share this right", publicKeyFlag)
     .option("--needs <count>", "how many of these keys must sign each update", natural)
     .action((key: string, trees: string[], options: RightsOptions) =>
       changeRights(key, trees, options),
@@ -70,28 +70,28 @@ export function publisherCommands(program: Command): void {
     withTrust(
       publisher
         .command("ls")
-        .description("list publishers and their trees, as one server reports them, unverified"),
+        .description("list publishers and their trees, as reported by one server (not verified)"),
     ),
   ).action(list);
   withOutput(
     withTrust(
       publisher
         .command("pending")
-        .description("list updates that wait for signatures of other publishers"),
+        .description("list updates that need signatures from other publishers"),
     ),
   ).action(showPending);
   withOutput(
     withTrust(
       publisher
         .command("approve <update>")
-        .description("list what another publisher's update changes, and sign it"),
+        .description("show the changes in another publisher's update, and sign it"),
     ),
   )
     .option("--key <file>", "key file of the publisher")
     .action(approve);
 }
 
-interface PolicyAnswer {
+interface PolicyResponse {
   readonly publishers: readonly {
     readonly key: string;
     readonly name: string;
@@ -104,7 +104,7 @@ interface PolicyAnswer {
 
 async function list(options: CommonOptions): Promise<void> {
   const trust = await trustOf(options);
-  const policy = await policyOf(options, trust);
+  const policy = await fetchPolicy(options, trust);
   if (options.output === "json") return sayJson(policy);
   sayTable(
     ["name", "trees", "per hour", "until", "signatures", "key"],
@@ -121,47 +121,52 @@ async function list(options: CommonOptions): Promise<void> {
   );
 }
 
-/** Asks a server for the policy. It is not verified. */
-async function policyOf(options: CommonOptions, trust: Trust): Promise<PolicyAnswer> {
-  const { answer } = await askAny(serversOf(options, trust), (server, signal) =>
-    askJson<PolicyAnswer>(`${server}/.smalti/v1/policy`, { signal }),
+/** Requests the policy from any server. It is not verified. */
+async function fetchPolicy(options: CommonOptions, trust: Trust): Promise<PolicyResponse> {
+  const { answer: response } = await askAny(serversOf(options, trust), (server, signal) =>
+    askJson<PolicyResponse>(`${server}/.smalti/v1/policy`, { signal }),
   );
-  return answer;
+  return response;
 }
 
-/** Says which rights a change ends: the trees that it names replace those that the key had before. */
-async function warnOfLoss(
+/** Warns about the rights that a grant removes: its trees replace those that the key had before. */
+async function warnOfLostRights(
   [key, trees]: readonly [PublicKey, readonly string[]],
   options: RightsOptions,
   trust: Trust,
 ): Promise<void> {
-  const policy = await policyOf(options, trust).catch(() => undefined);
-  const before = policy?.publishers.find((one) => one.key === key);
-  const lost = before?.trees.filter((one) => !trees.includes(one)) ?? [];
+  const policy = await fetchPolicy(options, trust).catch(() => undefined);
+  const before = policy?.publishers.find((publisher) => publisher.key === key);
+  const lost = before?.trees.filter((tree) => !trees.includes(tree)) ?? [];
   if (trees.length === 0 && policy !== undefined && before === undefined)
     note(
-      `${key} had no rights, as a server reports; list those who have some with: smalti publisher ls`,
+      `${key} had no rights, according to one server; list the publishers with: smalti publisher ls`,
     );
-  if (trees.length > 0 && before !== undefined) warnOfFreedom(before, options);
+  if (trees.length > 0 && before !== undefined) warnOfDroppedConditions(before, options);
   if (trees.length > 0 && lost.length > 0)
     note(
-      `this replaces the earlier rights of the key: it may no longer write ${lost.join(", ")}; to keep them, name all trees: smalti publisher grant ${key} ${[...new Set([...(before?.trees ?? []), ...trees])].join(" ")}`,
+      `this replaces the earlier rights of the key: it may no longer write ${lost.join(", ")}; to keep them, list all trees: smalti publisher grant ${key} ${[...new Set([...(before?.trees ?? []), ...trees])].join(" ")}`,
     );
 }
 
-/** Says which conditions of the earlier rights end, because the new ones do not repeat them. */
-function warnOfFreedom(before: PolicyAnswer["publishers"][number], options: RightsOptions): void {
+/** Warns about conditions of the earlier grant that the new one does not repeat, and therefore drops. */
+function warnOfDroppedConditions(
+  before: PolicyResponse["publishers"][number],
+  options: RightsOptions,
+): void {
   const { needs = 1, perHour, until } = options;
   const dropped = [
     ...((before.approval?.needs ?? 1) > needs
       ? [`the signatures of ${before.approval?.needs} publishers (--with, --needs)`]
       : []),
-    ...(before.untilMs !== undefined && until === undefined ? ["their end (--until)"] : []),
-    ...(before.perHour !== undefined && perHour === undefined ? ["the limit (--per-hour)"] : []),
+    ...(before.untilMs !== undefined && until === undefined ? ["the expiry (--until)"] : []),
+    ...(before.perHour !== undefined && perHour === undefined
+      ? ["the rate limit (--per-hour)"]
+      : []),
   ];
   if (dropped.length > 0)
     note(
-      `this drops conditions of the earlier rights: ${dropped.join(", ")}; to keep them, repeat them`,
+      `this drops conditions of the earlier rights: ${dropped.join(", ")}; to keep them, pass these options again`,
     );
 }
 
@@ -171,14 +176,14 @@ async function changeRights(
   options: RightsOptions,
 ): Promise<void> {
   const key = publicKeyIn(text);
-  const odd = trees.find((pattern) => !isTreePattern(pattern));
-  if (odd !== undefined)
+  const invalid = trees.find((pattern) => !isTreePattern(pattern));
+  if (invalid !== undefined)
     throw new ConfigError(
       "USAGE",
-      `${JSON.stringify(odd)} names no tree: separate names with blanks; docs/reference/cli.md has all forms`,
+      `${JSON.stringify(invalid)} is not a valid tree pattern: separate names with spaces; docs/reference/cli.md lists all forms`,
     );
   const trust = await newestTrust(options);
-  await warnOfLoss([key, trees], options, trust);
+  await warnOfLostRights([key, trees], options, trust);
   const administrator = await keyOf(options, "administrator");
   const { name, perHour, with: others = [], needs = 1, until } = options;
   const hasConditions = others.length > 0 || until !== undefined || needs > 1;
@@ -209,8 +214,8 @@ async function changeRights(
 
 // ── updates that several publishers sign ──
 
-/** An update that waits for signatures, as its publisher signed it. Who else signed is the server's word. */
-interface Waiting {
+/** An update that needs more signatures, as its publisher signed it. The list of other signers is not verified. */
+interface UnapprovedUpdate {
   readonly update: SignedUpdate;
   readonly approvedBy: readonly string[];
   readonly missing: number;
@@ -226,23 +231,26 @@ const pendingSchema = v.object({
   ),
 });
 
-/** Lists the updates that a server presents. Leaves out those that no publisher signed for this network. */
-async function pendingOf(options: CommonOptions, trust: Trust): Promise<readonly Waiting[]> {
-  const { answer } = await askAny(serversOf(options, trust), async (server, signal) => {
+/** Fetches the pending updates from any server. Omits those that no publisher signed for this network. */
+async function fetchPending(
+  options: CommonOptions,
+  trust: Trust,
+): Promise<readonly UnapprovedUpdate[]> {
+  const { answer: response } = await askAny(serversOf(options, trust), async (server, signal) => {
     const json = await askJson<unknown>(`${server}/.smalti/v1/pending`, { signal });
-    const read = v.safeParse(pendingSchema, json);
-    if (read.success) return read.output.pending;
-    throw new ServerError(server, 200, "MALFORMED", "the answer is not a list of updates");
+    const parsed = v.safeParse(pendingSchema, json);
+    if (parsed.success) return parsed.output.pending;
+    throw new ServerError(server, 200, "MALFORMED", "the response is not a list of updates");
   });
   const groups = groupsOf(trust.network);
-  return answer.flatMap(({ record, approvedBy, missingApprovals: missing }) => {
+  return response.flatMap(({ record, approvedBy, missingApprovals: missing }) => {
     const update = readUpdate(fromBase64(record) ?? new Uint8Array(0), groups, trust.verifier);
     return update.ok ? [{ update: update.value, approvedBy, missing }] : [];
   });
 }
 
 async function showPending(options: CommonOptions): Promise<void> {
-  const pending = await pendingOf(options, await newestTrust(options));
+  const pending = await fetchPending(options, await newestTrust(options));
   if (options.output === "json")
     return sayJson(
       pending.map(({ update: { id, record }, approvedBy, missing }) => {
@@ -250,7 +258,7 @@ async function showPending(options: CommonOptions): Promise<void> {
         return { id, publisher, tree, changes, approvedBy, missingApprovals: missing };
       }),
     );
-  if (pending.length === 0) return say("no update waits for a signature");
+  if (pending.length === 0) return say("no update is waiting for a signature");
   sayTable(
     ["update", "tree", "by", "missing"],
     pending.map(({ update: { id, record }, missing }) => [
@@ -262,23 +270,23 @@ async function showPending(options: CommonOptions): Promise<void> {
   );
 }
 
-/** Says what cannot be seen in the changes of an update: that it seals a release, or opens one. */
-function tellEmbargo(record: UpdateRecord): void {
+/** Prints what an update's change list does not show: that it creates an embargo, or changes its time. */
+function printEmbargoTerms(record: UpdateRecord): void {
   const terms = termsOf(record);
   if (terms === undefined) return;
   const tree = unsealedTreeName(record.tree);
   const time = new Date(terms.untilMs).toISOString();
   note(
     terms.sealed === undefined
-      ? `this changes when the sealed release for ${tree} appears: ${terms.untilMs === 0 ? "at once" : time}`
-      : `this seals a release for ${tree} until ${time}. You cannot see its content, and your signature counts for it too`,
+      ? `this changes when the embargoed release for ${tree} is published: ${terms.untilMs === 0 ? "at once" : time}`
+      : `this embargoes a release for ${tree} until ${time}. Its content is encrypted, and your signature approves that content too`,
   );
 }
 
 async function approve(text: string, options: CommonOptions): Promise<void> {
   const trust = await newestTrust(options);
   const { signer } = await keyOf(options, "publisher");
-  const chosen = byId(await pendingOf(options, trust), text, {
+  const chosen = byId(await fetchPending(options, trust), text, {
     idOf: ({ update }) => update.id,
     what: "pending update",
     next: "list them with: smalti publisher pending",
@@ -286,9 +294,9 @@ async function approve(text: string, options: CommonOptions): Promise<void> {
   const servers = serversOf(options, trust);
   const { update, missing } = chosen;
   const { id, record } = update;
-  // The signature covers the id, the id the record, and the record the digest of this list.
+  // The signature covers the id, the id covers the record, and the record contains the digest of this list.
   const { list } = await changesOf(record, servers);
-  tellEmbargo(record);
+  printEmbargoTerms(record);
   note(`update ${id.slice(0, 16)} by ${record.publisher.slice(0, 16)} changes:`);
   for (const { path, leaf } of list.changes)
     note(`${leaf === undefined ? "D" : "M"} ${record.tree}/${path}`);
@@ -301,6 +309,6 @@ async function approve(text: string, options: CommonOptions): Promise<void> {
   say(
     missing > 1
       ? `signed; signatures still missing: ${missing - 1}`
-      : `signed; ${record.tree} changes once the signature is ordered`,
+      : `signed; ${record.tree} changes once the signature is committed`,
   );
 }

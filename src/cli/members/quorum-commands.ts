@@ -26,71 +26,78 @@ interface ShowOptions extends CommonOptions {
   readonly down: number;
 }
 
-/** `smalti quorum` and `smalti mirrors`: how many hosts to ask if some of them may lie. */
+/** `smalti quorum` and `smalti mirrors`: how many hosts to query if some of them may be Byzantine. */
 export function quorumCommands(program: Command): void {
-  const quorum = program
-    .command("quorum")
-    .description("quorum systems: which hosts to ask if some of them may lie");
+  const quorum = program.command("quorum").description("analyse Byzantine quorum systems");
   withOutput(
     quorum.command("show").description("compare size, load and availability of quorum systems"),
   )
     .requiredOption("--n <members>", "number of members", natural)
     .option(
-      "--f <liars>",
-      "members that may lie (default: as many as the system tolerates)",
+      "--f <count>",
+      "number of Byzantine members to tolerate (default: as many as the system tolerates)",
       natural,
     )
     .addOption(new Option("--system <name>", "show only this system").choices(Object.keys(systems)))
     .addOption(
-      new Option("--kind <kind>", "what two quorums must share")
+      new Option(
+        "--kind <kind>",
+        "kind of Byzantine quorum system, which sets how far two quorums must overlap",
+      )
         .choices(kinds)
         .default("dissemination"),
     )
-    .option("--down <share>", "probability that a member is down", share, 0.05)
+    .option("--down <probability>", "probability that a member is down", probabilityFlag, 0.05)
     .action(show);
-  const mirrors = program.command("mirrors").description("mirrors of the network");
+  const mirrors = program
+    .command("mirrors")
+    .description("poll the network's mirrors for the height that they serve");
   withOutput(
     withTrust(
       mirrors
         .command("poll")
-        .description("find the newest height that more mirrors claim to serve than may lie"),
+        .description(
+          "find the newest height that enough mirrors report for at least one of them to be honest",
+        ),
     ),
   ).action(poll);
 }
 
-function share(text: string): number {
+function probabilityFlag(text: string): number {
   const value = Number(text);
   if (!(value >= 0 && value <= 1))
     throw new ConfigError("USAGE", `--down takes 0 to 1, not ${text}`);
   return value;
 }
 
-/** Returns the system that tolerates most liars, or exactly `f` if given; `undefined` if there is none. */
+/**
+ * Returns the system that tolerates the most Byzantine members, or exactly `f` if given; `undefined` if there is none.
+ */
 function strongest(
   name: keyof typeof systems,
   { n, f, kind }: Pick<ShowOptions, "n" | "f" | "kind">,
 ): QuorumSystem | undefined {
-  for (let liars = f ?? Math.floor(n / 3); liars >= (f ?? 0); liars--)
-    if (isPossible(name, { kind, n, f: liars })) return systems[name]({ kind, n, f: liars });
+  for (let faults = f ?? Math.floor(n / 3); faults >= (f ?? 0); faults--)
+    if (isPossible(name, { kind, n, f: faults })) return systems[name]({ kind, n, f: faults });
   return undefined;
 }
 
 /** Returns the systems that exist for these numbers. Throws USAGE if there is none. */
-function systemsOf(options: ShowOptions): readonly QuorumSystem[] {
+function possibleSystems(options: ShowOptions): readonly QuorumSystem[] {
   const { n, f, system, kind } = options;
   if (n < 1 || n > 10_000) throw new ConfigError("USAGE", `--n takes 1 to 10000, not ${n}`);
   const names = system === undefined ? (["threshold", "grid", "m-grid"] as const) : [system];
-  const found = names.flatMap((name) => strongest(name, options) ?? []);
-  if (found.length > 0) return found;
-  const liars = f === undefined ? "" : ` that tolerates ${f} liars`;
+  const possible = names.flatMap((name) => strongest(name, options) ?? []);
+  if (possible.length > 0) return possible;
+  const tolerance = f === undefined ? "" : ` that tolerates ${f} Byzantine members`;
   throw new ConfigError(
     "USAGE",
-    `${n} members have no ${kind} ${system ?? "quorum system"}${liars}`,
+    `${n} members have no ${kind} ${system ?? "quorum system"}${tolerance}`,
   );
 }
 
 function show(options: ShowOptions): void {
-  const rows = systemsOf(options).map((system) => {
+  const rows = possibleSystems(options).map((system) => {
     const { name, f, size, load } = system;
     return { system: name, f, size, load, availability: system.availability(options.down) };
   });
@@ -99,13 +106,16 @@ function show(options: ShowOptions): void {
   sayTable(
     [
       "system",
-      "liars",
+      "faults",
       "smallest quorum",
       "load of a member",
       `available (each down ${options.down})`,
     ],
     rows.map(({ system, f, size, load, availability }) => [
-      ...[system, String(f), `${size} of ${options.n}`, `${(100 * load).toFixed(0)} %`],
+      system,
+      String(f),
+      `${size} of ${options.n}`,
+      `${(100 * load).toFixed(0)} %`,
       `${(100 * availability).toFixed(4)} %`,
     ]),
   );
@@ -114,8 +124,8 @@ function show(options: ShowOptions): void {
 async function poll(options: CommonOptions): Promise<void> {
   const trust = await newestTrust(options);
   const urls = [...new Set([...serversOf(options, trust), ...(await listedMirrors(trust))])];
-  const { system, mirrors, answers, height } = await pollMirrors(urls);
-  const rows = [...answers].map(([member, served]) => ({
+  const { system, mirrors, answers: responses, height } = await pollMirrors(urls);
+  const rows = [...responses].map(([member, served]) => ({
     mirror: mirrors[member] ?? "",
     height: served,
   }));
@@ -129,8 +139,10 @@ async function poll(options: CommonOptions): Promise<void> {
       mirrors: rows,
     });
   sayTable(
-    ["mirror", "says it serves"],
+    ["mirror", "reported height"],
     rows.map((row) => [row.mirror, String(row.height)]),
   );
-  say(`more mirrors than may lie (${system.f} of ${system.n}) claim to serve height ${height}`);
+  say(
+    `more than ${system.f} of ${system.n} mirrors report height ${height}, so at least one honest mirror serves it`,
+  );
 }

@@ -44,7 +44,7 @@ interface RefoundOptions extends DeciderOptions, Partial<CeremonyFlags> {
   readonly althoughAlive?: boolean;
 }
 
-/** Verbs for a network that has lost more writers for good than it tolerates. */
+/** Commands for disaster recovery: the network has permanently lost more writers than it tolerates. */
 export function refoundCommand(epoch: Command): void {
   withCeremony(
     withSigners(
@@ -56,7 +56,7 @@ export function refoundCommand(epoch: Command): void {
     ),
     {
       others:
-        "sign together with the other administrators, who run this at the same time: the key of each, and where its command listens",
+        "sign in a ceremony that all administrators run at the same time; for each of the others: the public key, and the URL of its --listen address",
       isNeeded: false,
     },
   )
@@ -65,14 +65,14 @@ export function refoundCommand(epoch: Command): void {
     .option("--sign <file>", "sign the document that another administrator wrote")
     .option(
       "--although-alive",
-      "go on even if a quorum of the committee answers; both sides will then stop",
+      "continue even if a quorum of the old committee responds; both committees will then halt",
     )
     .action(refound);
   withHome(
     epoch
       .command("resume")
       .description(
-        "after a refounding stopped both sides: this running host belongs to the side to keep",
+        "resume this running host after a refounding halted both committees; run it on the side to keep",
       ),
   ).action(resume);
   withTrust(
@@ -93,114 +93,123 @@ async function accept(options: CommonOptions): Promise<void> {
 async function resume(options: CommonOptions): Promise<void> {
   const { admin } = await loadConfig(homeDirectory(options));
   await askJson(`http://${admin.listen}/epoch/resume`, { method: "POST" });
-  say("this host orders again once a quorum of its committee resumes");
+  say("this host takes part in consensus again once a quorum of its committee resumes");
 }
 
 async function refound(files: readonly string[], options: RefoundOptions): Promise<void> {
   const trust = await newestTrust(options);
-  const wire = await documentOf(files, { trust, keys: await signersOf(options), options });
-  const said = readRefounding(trust, wire);
-  if (!said.ok) throw new CodedError(said.error.code, said.error.detail);
+  const wire = await signDocument(files, { trust, keys: await signersOf(options), options });
+  const parsed = readRefounding(trust, wire);
+  if (!parsed.ok) throw new CodedError(parsed.error.code, parsed.error.detail);
   const { threshold } = trust.network.configuration;
-  const missing = Math.max(0, threshold - said.value.signers.length);
+  const missing = Math.max(0, threshold - parsed.value.signers.length);
   const file = resolve(
     options.out ?? options.sign ?? `epoch-${trust.network.epoch + 1}.refounding`,
   );
   await writeFile(file, wire);
-  const { members } = said.value.refounding.configuration;
-  const sources = { network: trust.network, servers: everybody(options, trust) };
+  const { members } = parsed.value.refounding.configuration;
+  const sources = { network: trust.network, servers: allServers(options, trust) };
   for (const loss of await secretsLostWith(members, sources)) note(loss);
-  const told = missing > 0 ? [] : await announce(wire, trust, options);
-  const { network: anew } = said.value;
-  const isOrdering = anew !== undefined && options.althoughAlive !== true && (await takeOver(anew));
-  if (options.output === "json") return sayJson({ file, missing, told });
-  tellLoss(said.value.refounding, trust.network);
+  const deliveries = missing > 0 ? [] : await announce(wire, trust, options);
+  const { network: refounded } = parsed.value;
+  const isOrdering =
+    refounded !== undefined && options.althoughAlive !== true && (await awaitNewWriters(refounded));
+  if (options.output === "json") return sayJson({ file, missing, told: deliveries });
+  warnOfLostUpdates(parsed.value.refounding, trust.network);
   if (missing > 0)
     return say(
-      `${file} lacks ${missing} signature${missing === 1 ? "" : "s"}: smalti epoch refound --sign FILE --sign-with KEY`,
+      `${file} needs ${missing} more signature${missing === 1 ? "" : "s"}: smalti epoch refound --sign FILE --sign-with KEY`,
     );
-  for (const { server, says } of told) say(`${server}: ${says}`);
+  for (const { server, says: result } of deliveries) say(`${server}: ${result}`);
   say(
     isOrdering
-      ? "the new writers order; next: smalti member rotate-keys"
-      : "next: start the new writers; once they order, run: smalti member rotate-keys",
+      ? "the new writers are running consensus; next: smalti member rotate-keys"
+      : "next: start the new writers; once they are signing, run: smalti member rotate-keys",
   );
 }
 
-/** Time to wait until the new writers sign, and between two looks, milliseconds. */
-const takeOverMs = { longest: 20_000, pause: 300 };
+/** How long to wait for the new writers to sign, and the poll interval, milliseconds. */
+const newWritersMs = { longest: 20_000, pause: 300 };
 
 /**
- * Waits until the new writers that run have learnt of the refounding from their sources: commands that follow expect
- * them to sign. Returns whether a quorum does.
+ * Waits until the running new writers have learnt of the refounding from their sources, since later commands expect
+ * them to sign. Returns whether a quorum signs.
  */
-async function takeOver(network: Network): Promise<boolean> {
-  for (const startedMs = performance.now(); ; await sleep(takeOverMs.pause)) {
-    const { answering, signing } = await rollCall(network);
-    const isOver = performance.now() > startedMs + takeOverMs.longest;
-    if (isOver || answering < network.quorum || signing.length === answering)
+async function awaitNewWriters(network: Network): Promise<boolean> {
+  for (const startedMs = performance.now(); ; await sleep(newWritersMs.pause)) {
+    const { responding, signing } = await pollWriters(network);
+    const isOver = performance.now() > startedMs + newWritersMs.longest;
+    if (isOver || responding < network.quorum || signing.length === responding)
       return signing.length >= network.quorum;
   }
 }
 
-/** Asks the writers of an epoch whether they sign in it. Returns how many answer, and the names of those that do sign. */
-async function rollCall({
+/**
+ * Queries the status of an epoch's writers. Returns how many respond, and the names of those that sign in this epoch.
+ */
+async function pollWriters({
   writers,
   epoch,
-}: Network): Promise<{ readonly answering: number; readonly signing: readonly string[] }> {
-  const answers = await Promise.all(
+}: Network): Promise<{ readonly responding: number; readonly signing: readonly string[] }> {
+  const responses = await Promise.all(
     writers.map(({ http }) =>
       askFields(`${http}/.smalti/status.json`, { timeoutMs: 3000 }).catch(() => undefined),
     ),
   );
   const signs = (i: number): boolean =>
-    answers[i]?.["epoch"] === epoch && answers[i]["isSigning"] === true;
+    responses[i]?.["epoch"] === epoch && responses[i]["isSigning"] === true;
   return {
-    answering: answers.filter((answer) => answer !== undefined).length,
+    responding: responses.filter((response) => response !== undefined).length,
     signing: writers.flatMap(({ name }, i) => (signs(i) ? [name] : [])),
   };
 }
 
 /** Warns of updates that may be lost. */
-function tellLoss({ note: checkpoint }: Refounding, network: Network): void {
-  const { size, leaseS } = certifiedIn(checkpoint, network);
+function warnOfLostUpdates({ note: checkpoint }: Refounding, network: Network): void {
+  const { size, leaseS } = readCheckpoint(checkpoint, network);
   const at = new Date(leaseS * 1000).toISOString();
   note(
-    `the network continues from leaf ${size}, which the lost committee last confirmed at ${at}. Updates that it acknowledged later are lost unless a server that was asked has them; their publishers have receipts, and can publish them again`,
+    `the network continues from leaf ${size}, which the lost committee last confirmed at ${at}. Updates that it acknowledged later are lost unless one of the queried servers has them; their publishers have receipts, and can publish them again`,
   );
 }
 
-function certifiedIn(
+function readCheckpoint(
   checkpoint: string,
   network: Network,
 ): { readonly size: number; readonly leaseS: number } {
-  const anybody = { verify: () => true };
-  const read_ = verifyLastCheckpoint({ network, verifier: anybody }, checkpoint);
-  return read_.ok
-    ? { size: read_.value.checkpoint.size, leaseS: read_.value.leaseS }
+  const acceptAll = { verify: () => true };
+  const parsed = verifyLastCheckpoint({ network, verifier: acceptAll }, checkpoint);
+  return parsed.ok
+    ? { size: parsed.value.checkpoint.size, leaseS: parsed.value.leaseS }
     : { size: 0, leaseS: 0 };
 }
 
 // ── the document ──
 
-type Base = ShownBase["base"];
+type BaseState = ShownBase["base"];
 
-interface Signing {
+interface SigningContext {
   readonly trust: EpochTrust;
   readonly keys: readonly LoadedKey[];
   readonly options: RefoundOptions;
 }
 
-/** Makes the document, or takes that of another administrator, and signs it. */
-async function documentOf(files: readonly string[], of: Signing): Promise<Uint8Array> {
-  const { trust, keys, options } = of;
-  if (options.with !== undefined) return together(files, of);
+/** Creates the refounding document, or reads that of another administrator, and signs it. */
+async function signDocument(
+  files: readonly string[],
+  context: SigningContext,
+): Promise<Uint8Array> {
+  const { trust, keys, options } = context;
+  if (options.with !== undefined) return signInCeremony(files, context);
   if (options.at !== undefined || options.listen !== undefined)
-    throw new ConfigError("USAGE", "--at and --listen need --with: the other administrators");
+    throw new ConfigError(
+      "USAGE",
+      "--at and --listen need --with, which lists the other administrators",
+    );
   const signers = keys.map(({ signer }) => signer);
   if (options.sign === undefined) {
-    const make = await drafted(files, trust, options);
-    const { base } = await newestBase(trust, options);
+    const make = await prepareDraft(files, trust, options);
+    const { base } = await fetchNewestBase(trust, options);
     return signRefounding(make(base, Date.now()), signers);
   }
   const signed = addRefoundingSignatures(new Uint8Array(await readFile(options.sign)), signers);
@@ -208,61 +217,64 @@ async function documentOf(files: readonly string[], of: Signing): Promise<Uint8A
   throw new CodedError(signed.error.code, signed.error.detail);
 }
 
-/** Signs together with the other administrators. */
-async function together(files: readonly string[], of: Signing): Promise<Uint8Array> {
-  const { trust, options } = of;
-  const [key, other] = of.keys;
+/** Signs the document in a ceremony with the other administrators. */
+async function signInCeremony(
+  files: readonly string[],
+  context: SigningContext,
+): Promise<Uint8Array> {
+  const { trust, options } = context;
+  const [key, other] = context.keys;
   const { with: others, at, listen, round = 5 } = options;
   if (others === undefined || at === undefined || listen === undefined)
     throw new ConfigError("USAGE", "--with needs --at and --listen");
   if (key === undefined || other !== undefined || options.sign !== undefined)
     throw new ConfigError("USAGE", "--with takes one key after --sign-with, and no --sign");
-  const make = await drafted(files, trust, options);
+  const make = await prepareDraft(files, trust, options);
   const { configuration } = make(noBase, at);
   return refoundTogether(
     { trust, key, flags: { with: others, at, listen, round } },
-    await newestBase(trust, options),
+    await fetchNewestBase(trust, options),
     {
       plan: { committee: configurationDigest(configuration) },
-      read: (answer) => readBase(answer, trust.network),
+      read: (response) => readBase(response, trust.network),
       make,
     },
   );
 }
 
-const nothing = new Uint8Array(0);
-const noBase: Base = { note: "", leafIndex: 0, leaf: nothing, hashes: [] };
+const empty = new Uint8Array(0);
+const noBase: BaseState = { note: "", leafIndex: 0, leaf: empty, hashes: [] };
 
 /** Returns the newest certified checkpoint that any server has. Throws NO_HONEST_SERVER. */
-async function newestBase(trust: EpochTrust, options: RefoundOptions): Promise<ShownBase> {
+async function fetchNewestBase(trust: EpochTrust, options: RefoundOptions): Promise<ShownBase> {
   const { network, verifier } = trust;
-  const shown = await Promise.allSettled(
-    everybody(options, trust).map((server) =>
+  const results = await Promise.allSettled(
+    allServers(options, trust).map((server) =>
       askBytes(`${server}/.smalti/v1/refounding`, 2 * limits.noteBytesMax, { timeoutMs: 5000 }),
     ),
   );
   let best: ({ readonly size: number } & ShownBase) | undefined;
-  // The shortest first: a server may add lines that nobody needs, and the other administrators take no long answer.
-  const answers = shown
-    .flatMap((one) => (one.status === "fulfilled" ? [one.value] : []))
+  // Shortest first: a server may pad its response with needless lines, and the ceremony limits the size of a value.
+  const responses = results
+    .flatMap((result) => (result.status === "fulfilled" ? [result.value] : []))
     .sort((a, b) => a.length - b.length);
-  for (const answer of answers) {
-    const base = readBase(answer, network);
+  for (const response of responses) {
+    const base = readBase(response, network);
     const certified = base && verifyLastCheckpoint({ network, verifier }, base.note);
     if (base === undefined || certified?.ok !== true) continue;
     const { size } = certified.value.checkpoint;
-    if (size > (best?.size ?? -1)) best = { size, base, answer };
+    if (size > (best?.size ?? -1)) best = { size, base, answer: response };
   }
   if (best !== undefined) return best;
   throw new CodedError(
     "NO_HONEST_SERVER",
-    `no server shows a checkpoint that a quorum of epoch ${network.epoch} cosigned; name the remaining readers and writers with --from URL...`,
+    `no server has a checkpoint that a quorum of epoch ${network.epoch} cosigned; list the remaining readers and writers with --from URL...`,
   );
 }
 
-function readBase(answer: Uint8Array, network: Network): Base | undefined {
+function readBase(response: Uint8Array, network: Network): BaseState | undefined {
   const base = read(
-    answer,
+    response,
     (value, what) => {
       const [epoch, checkpoint, leafIndex, leaf, hashes] = fields(5)(value, what);
       return {
@@ -273,17 +285,19 @@ function readBase(answer: Uint8Array, network: Network): Base | undefined {
         hashes: list(exactBytes(32), 64)(hashes, what),
       };
     },
-    "answer",
+    "response",
   );
   return base.ok && base.value.epoch === network.epoch ? base.value : undefined;
 }
 
-/** Checks what is asked for. Returns how to make the document, given the state from which the network goes on. */
-async function drafted(
+/**
+ * Validates the arguments. Returns a function that builds the document from the state at which the network continues.
+ */
+async function prepareDraft(
   files: readonly string[],
   trust: EpochTrust,
   options: RefoundOptions,
-): Promise<(base: Base, timeMs: number) => Refounding> {
+): Promise<(base: BaseState, timeMs: number) => Refounding> {
   const { network } = trust;
   if (options.althoughAlive !== true) await refuseAlive(network);
   const joining: JoinRequest[] = [];
@@ -303,7 +317,11 @@ async function drafted(
     group: network.group,
     epoch: network.epoch,
     configuration: {
-      ...{ epoch: network.epoch + 1, members, administrators, threshold, lengthMs },
+      epoch: network.epoch + 1,
+      members,
+      administrators,
+      threshold,
+      lengthMs,
       ...size.value,
     },
     joining,
@@ -311,18 +329,18 @@ async function drafted(
   });
 }
 
-/** Throws NOT_LOST if a quorum of the committee answers and signs. */
+/** Throws NOT_LOST if a quorum of the committee responds and signs. */
 async function refuseAlive(network: Network): Promise<void> {
-  const { signing } = await rollCall(network);
+  const { signing } = await pollWriters(network);
   if (signing.length < network.quorum) return;
   throw new CodedError(
     "NOT_LOST",
-    `${signing.join(", ")} answer and sign: that is a quorum, so the committee is not lost; replace the others with smalti member replace, then smalti epoch end`,
+    `${signing.join(", ")} respond and sign: that is a quorum, so the committee is not lost; replace the others with smalti member replace, then smalti epoch end`,
   );
 }
 
 /** The servers named by the user, and the lost committee: remaining members may have newer states. */
-function everybody(options: RefoundOptions, trust: EpochTrust): readonly string[] {
+function allServers(options: RefoundOptions, trust: EpochTrust): readonly string[] {
   const writers = trust.network.writers.map(({ http }) => http);
   return [...new Set([...serversOf(options, trust), ...writers])];
 }
@@ -333,19 +351,19 @@ async function announce(
   trust: EpochTrust,
   options: RefoundOptions,
 ): Promise<readonly { readonly server: string; readonly says: string }[]> {
-  const servers = everybody(options, trust);
+  const servers = allServers(options, trust);
   const headers = { "content-type": "application/octet-stream" };
   const body = Buffer.from(wire);
-  const told = servers.map(async (server) => {
+  const deliveries = servers.map(async (server) => {
     const url = `${server}/.smalti/v1/refounding`;
-    const says = await askJson(url, { method: "POST", headers, body, timeoutMs: 5000 }).then(
+    const result = await askJson(url, { method: "POST", headers, body, timeoutMs: 5000 }).then(
       () => "accepts it",
       (error: unknown) =>
         error instanceof ServerError ? `refuses: ${error.message}` : "no answer",
     );
-    return { server, says };
+    return { server, says: result };
   });
-  const all = await Promise.all(told);
+  const all = await Promise.all(deliveries);
   if (all.some(({ says }) => says === "accepts it")) return all;
   throw new CodedError(
     "REFUSED",

@@ -9,7 +9,7 @@ import {
   type Sources,
 } from "../diagnostics/secret-reports.ts";
 
-/** Names the threshold keys and embargoes that a refounding with these members loses, each with its cure. */
+/** Lists the threshold keys and embargoes that a refounding with these members would lose, each with its remedy. */
 export async function secretsLostWith(
   members: EpochConfiguration["members"],
   sources: Sources,
@@ -24,14 +24,14 @@ export async function secretsLostWith(
     if (publicKey === undefined || configuration === undefined) return [];
     const holders = signersOf(configuration);
     if (!keepsTooFewHolders(network, { epoch, holders }, members)) return [];
-    return `key ${name} is lost with this refounding: it needs ${holders.needs} of its holders in the new committee. Updates that it must sign wait until you ${keyCure(name, publicKey)}`;
+    return `key ${name} is lost with this refounding: it needs ${holders.needs} of its shareholders in the new committee. Updates that it must sign wait until you ${keyCure(name, publicKey)}`;
   });
   const lostEmbargoes = embargoes.flatMap((reports) => {
     const row = confirmedRow(reports, isClosed);
     if (row === undefined || !isClosed(row)) return [];
     const { epoch = network.epoch, needs, id } = row;
     if (!keepsTooFewHolders(network, { epoch, holders: { needs } }, members)) return [];
-    return `${embargoText(row)} cannot open after this refounding: it needs ${needs} of its holders in the new committee. Afterwards: ${embargoCure(id)}`;
+    return `${embargoText(row)} cannot be decrypted after this refounding: it needs ${needs} of its shareholders in the new committee. Afterwards: ${embargoCure(id)}`;
   });
   return [...lostKeys, ...lostEmbargoes];
 }

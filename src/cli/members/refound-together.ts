@@ -15,33 +15,33 @@ import type { LoadedKey } from "../../io/files/index.ts";
 import { type CeremonyFlags, ceremonyOf } from "../hosts/ceremony-flags.ts";
 import { note } from "../lib/output.ts";
 
-/** What a server shows of the lost committee's last state, as it sent it. */
+/** The lost committee's last state according to one server, with the raw response. */
 export interface ShownBase {
   readonly answer: Uint8Array;
   readonly base: Pick<Refounding, "note" | "leafIndex" | "leaf" | "hashes">;
 }
 
 /**
- * Administrators refound a network together: they agree on the newest state that any of them can show, and each signs the
+ * The refounding ceremony: the administrators agree on the newest state that any of them can prove, and each signs the
  * same document. Returns it with all signatures. Throws NO_AGREEMENT, and the errors of a ceremony.
  */
 export async function refoundTogether(
   { trust, key, flags }: { readonly trust: Trust; readonly key: LoadedKey; flags: CeremonyFlags },
   own: ShownBase,
   draft: {
-    /** What all must want alike. */
+    /** The parameters that all participants must have in common. */
     readonly plan: Readonly<Record<string, unknown>>;
-    readonly read: (answer: Uint8Array) => ShownBase["base"] | undefined;
+    readonly read: (response: Uint8Array) => ShownBase["base"] | undefined;
     readonly make: (base: ShownBase["base"], timeMs: number) => Refounding;
   },
 ): Promise<Uint8Array> {
   if (own.answer.length > valueBytesMax)
     throw new CodedError(
       "TOO_LONG",
-      "the newest state that a server shows is too long to pass on; leave that server out of --from, or sign a file one after the other, without --with",
+      "a server's proof of the newest state is too large for the ceremony; leave that server out of --from, or omit --with and sign a file in turn",
     );
   const { network, verifier } = trust;
-  const how = { ...ceremonyOf(flags, key.publicKey), signer: key.signer, verifier };
+  const settings = { ...ceremonyOf(flags, key.publicKey), signer: key.signer, verifier };
   const { group, epoch } = network;
   const plan = {
     refound: group,
@@ -49,31 +49,30 @@ export async function refoundTogether(
     algorithms: algorithms.map(({ name }) => name),
     ...draft.plan,
   };
-  const { decisions } = await holdCeremony({ ...how, plan, value: () => own.answer });
-  const shown = [...decisions.values()].flatMap(({ value }) => {
+  const { decisions } = await holdCeremony({ ...settings, plan, value: () => own.answer });
+  const candidates = [...decisions.values()].flatMap(({ value }) => {
     const base = value && draft.read(value);
     const certified = base && verifyLastCheckpoint(trust, base.note);
     if (base === undefined || value === undefined || certified?.ok !== true) return [];
     return [{ base, size: certified.value.checkpoint.size, name: toHex(value) }];
   });
-  const [newest] = shown.sort((a, b) => b.size - a.size || compareText(a.name, b.name));
-  if (newest === undefined) throw new CodedError("NO_AGREEMENT", "nobody showed a certified state");
-  const wire = signRefounding(draft.make(newest.base, how.startMs), [key.signer]);
-  const document = sha256(signRefounding(draft.make(newest.base, how.startMs), []));
-  note(`all know the state from which the network goes on: leaf ${newest.size}`);
-  // All end the first part by then, however long it took them.
-  const rounds = Math.floor((how.others.length + 1) / 3) + 5;
+  const [newest] = candidates.sort((a, b) => b.size - a.size || compareText(a.name, b.name));
+  if (newest === undefined)
+    throw new CodedError("NO_AGREEMENT", "no administrator presented a certified state");
+  const wire = signRefounding(draft.make(newest.base, settings.startMs), [key.signer]);
+  const document = sha256(signRefounding(draft.make(newest.base, settings.startMs), []));
+  note(`agreed on the state from which the network continues: leaf ${newest.size}`);
+  // Every participant has finished the first phase after this many rounds.
+  const rounds = Math.floor((settings.others.length + 1) / 3) + 5;
   const signed = await holdCeremony({
-    ...{
-      ...how,
-      part: "sign",
-      plan: { sign: document },
-      startMs: how.startMs + rounds * how.roundMs,
-    },
+    ...settings,
+    part: "sign",
+    plan: { sign: document },
+    startMs: settings.startMs + rounds * settings.roundMs,
     value: () => refoundingSignature(wire, key.signer),
   });
-  const signatures = [...signed.decisions].flatMap(([by, { value }]) =>
-    value?.length === 64 ? [[by as PublicKey, value] as const] : [],
+  const signatures = [...signed.decisions].flatMap(([signer, { value }]) =>
+    value?.length === 64 ? [[signer as PublicKey, value] as const] : [],
   );
   return withRefoundingSignatures(wire, signatures);
 }

@@ -52,26 +52,26 @@ export async function rejoin(options: CommonOptions & { readonly other: string }
   if (options.output === "json") return sayJson(rows);
   if (rows.length === 0) return say("the other group has published nothing since the split");
   sayTable(
-    ["their height", "tree", "update", "here"],
+    ["their height", "tree", "update", "outcome here"],
     rows.map(({ height, tree, id, outcome }) => [String(height), tree, id.slice(0, 16), outcome]),
   );
 }
 
-/** Time that a writer has to admit the other group, and between two polls, milliseconds. */
+/** How long a writer may take to admit the other group, and the poll interval, milliseconds. */
 const admitMs = 10_000;
-const pauseMs = 100;
+const pollMs = 100;
 
 /**
- * Makes the order accept updates that publishers signed for the other group. One writer that does is enough. Throws the
- * first writer's error if there is none.
+ * Makes this group accept updates that publishers signed for the other group. One writer that succeeds is enough.
+ * Throws the first writer's error if all fail.
  */
 export async function admit(
   writers: readonly string[],
   sibling: Pick<SplitGroup, "group" | "wire">,
 ): Promise<void> {
-  const asked = await Promise.allSettled(writers.map((writer) => admitAt(writer, sibling)));
-  const [first] = asked;
-  if (first?.status === "rejected" && asked.every(({ status }) => status === "rejected"))
+  const results = await Promise.allSettled(writers.map((writer) => admitAt(writer, sibling)));
+  const [first] = results;
+  if (first?.status === "rejected" && results.every(({ status }) => status === "rejected"))
     throw first.reason;
 }
 
@@ -83,7 +83,7 @@ async function admitAt(
   const url = `${writer}/.smalti/v1/origins`;
   const timeoutMs = 5000;
   await askJson(url, { method: "POST", headers, body: wire, timeoutMs });
-  for (const startedMs = Date.now(); Date.now() < startedMs + admitMs; await sleep(pauseMs)) {
+  for (const startedMs = Date.now(); Date.now() < startedMs + admitMs; await sleep(pollMs)) {
     const { admitted } = await askJson<{ admitted: unknown }>(`${url}/${group}`, { timeoutMs });
     if (admitted === true) return;
   }
@@ -95,7 +95,7 @@ async function admitAt(
 
 // ── updates ──
 
-interface Listed {
+interface ListedHeight {
   readonly height: number;
   readonly update: string;
 }
@@ -104,25 +104,27 @@ const heightsSchema = v.object({
   heights: v.array(v.object({ height: v.number(), update: v.string() })),
 });
 
-/** Heights in one answer. Servers give no more. */
-const heightsAtOnce = 1000;
+/** Page size of the list of heights; servers return no more. */
+const heightsPerPage = 1000;
 
-/** Yields what made each height after `since`, up to `newest`. Throws INCOMPLETE if the server leaves one out. */
+/** Yields the update of each height after `since`, up to `newest`. Throws INCOMPLETE if the server omits one. */
 export async function* heightsAfter(
   server: string,
   { since, newest }: { readonly since: number; readonly newest: number },
-): AsyncGenerator<Listed> {
+): AsyncGenerator<ListedHeight> {
   for (let next = since + 1; next <= newest; ) {
-    const below = Math.min(next + heightsAtOnce, newest + 1);
-    const url = `${server}/.smalti/v1/heights?limit=${heightsAtOnce}&below=${below}`;
-    const read = v.safeParse(heightsSchema, await askJson<unknown>(url));
-    const listed = new Map(read.success ? read.output.heights.map((row) => [row.height, row]) : []);
+    const below = Math.min(next + heightsPerPage, newest + 1);
+    const url = `${server}/.smalti/v1/heights?limit=${heightsPerPage}&below=${below}`;
+    const parsed = v.safeParse(heightsSchema, await askJson<unknown>(url));
+    const listed = new Map(
+      parsed.success ? parsed.output.heights.map((row) => [row.height, row]) : [],
+    );
     for (; next < below; next++) {
       const row = listed.get(next);
       if (row === undefined)
         throw new CodedError(
           "INCOMPLETE",
-          `${server} does not say what made height ${next}; name another host of that group with --other`,
+          `${server} does not list the update of height ${next}; try another host of that group with --other`,
         );
       yield row;
     }
@@ -136,7 +138,7 @@ interface Resubmitted {
   readonly outcome: string;
 }
 
-interface Between {
+interface RejoinContext {
   readonly to: Trust;
   readonly writers: readonly string[];
   readonly from: Trust;
@@ -144,24 +146,26 @@ interface Between {
 }
 
 /** Resubmits what the other group published since the split, in its order. */
-async function resubmitAll(by: Between, since: number): Promise<readonly Resubmitted[]> {
-  const { from: trust, other } = by;
+async function resubmitAll(context: RejoinContext, since: number): Promise<readonly Resubmitted[]> {
+  const { from: trust, other } = context;
   const maxAgeS = Number.POSITIVE_INFINITY;
   const client = new MirrorClient({ trust, servers: [other], maxAgeS });
   const { height: newest } = await client.newestHead();
   const rows: Resubmitted[] = [];
   for await (const listed of heightsAfter(other, { since, newest })) {
-    const row = await resubmitOne(listed, client, by);
+    const row = await resubmitOne(listed, client, context);
     if (row !== undefined) rows.push(row);
   }
   return rows;
 }
 
-/** Resubmits an update after verifying its receipt. Each group decides by itself on rights: their changes stay. */
+/**
+ * Resubmits an update after verifying its receipt. Policy changes are skipped, since each group manages its own rights.
+ */
 async function resubmitOne(
-  { height, update: id }: Listed,
+  { height, update: id }: ListedHeight,
   client: MirrorClient,
-  { to, writers, from, other }: Between,
+  { to, writers, from, other }: RejoinContext,
 ): Promise<Resubmitted | undefined> {
   const { receipt } = await askJson<{ receipt?: { record?: unknown } }>(
     `${other}/.smalti/v1/updates/${id}`,
@@ -173,7 +177,7 @@ async function resubmitOne(
       other,
       200,
       "WRONG_PROOF",
-      `the update ${id} did not make height ${height}`,
+      `the update ${id} did not produce height ${height}`,
     );
   const wire = fromBase64(String(receipt?.record)) ?? new Uint8Array(0);
   const update = readUpdate(wire, undefined, from.verifier);
@@ -183,8 +187,8 @@ async function resubmitOne(
   const directory = await mkdtemp(join(tmpdir(), "smalti-rejoin-"));
   try {
     const files = await fetchFiles(client, list, directory);
-    const what = { trust: to, writers, update: update.value, changes, files };
-    const outcome = await resubmit(what).catch((error: unknown) => {
+    const submission = { trust: to, writers, update: update.value, changes, files };
+    const outcome = await resubmit(submission).catch((error: unknown) => {
       if (error instanceof ApprovalNeededError) return "lacks signatures; publish it here again";
       throw error;
     });

@@ -12,27 +12,34 @@ const schema = v.object({
   network: text,
   plans: v.array(
     v.object({
-      ...{ id: text, size: v.number(), height: v.number(), sides: v.array(texts) },
-      ...{ groups: texts, joining: texts, signed: texts, founded: texts, wire: text },
+      id: text,
+      size: v.number(),
+      height: v.number(),
+      sides: v.array(texts),
+      groups: texts,
+      joining: texts,
+      signed: texts,
+      founded: texts,
+      wire: text,
     }),
   ),
   groups: v.array(v.object({ wire: text })),
 });
 
-/** What a server says of splits: its group, the plans that it knows, and the founding documents of groups. */
+/** A server's report on splits: its group, the plans that it knows, and the founding documents of groups. */
 export type SplitsAnswer = v.InferOutput<typeof schema>;
 
-/** Asks a server for what it knows of splits. Nothing in the answer is verified. Throws ServerError. */
+/** Requests a server's report on splits. The response is not verified. Throws ServerError. */
 export async function askSplits(
   server: string,
   options: { readonly timeoutMs?: number } = {},
 ): Promise<SplitsAnswer> {
-  const read = v.safeParse(
+  const parsed = v.safeParse(
     schema,
     await askJson<unknown>(`${server}/.smalti/splits.json`, options),
   );
-  if (read.success) return read.output;
-  throw new ServerError(server, 200, "MALFORMED", "the answer is no report of splits");
+  if (parsed.success) return parsed.output;
+  throw new ServerError(server, 200, "MALFORMED", "the response is not a report of splits");
 }
 
 /** A group with the network from which it split. */

@@ -23,21 +23,23 @@ import { newestTrust } from "./change.ts";
 import { rejoin } from "./rejoin.ts";
 import { askSplits, provenSplit, type Split, type SplitsAnswer } from "./split-answer.ts";
 
-/** Verbs for the worst case: no side has a quorum any more, and each operator chooses a group to continue with. */
+/** Commands for the worst case: no side has a quorum any more, and each operator chooses a group to continue with. */
 export function splitCommands(program: Command): void {
   const split = program
     .command("split")
-    .description("divide the writers into two groups when they have stopped ordering for good");
+    .description("split the writers into two networks when consensus has stopped permanently");
   withOutput(
     withHome(
       split
         .command("propose")
-        .description("propose two groups, based on the known opinions, and consent to them"),
+        .description(
+          "propose two groups, based on the writers' opinions of one another, and agree to that plan",
+        ),
     ),
   )
     .option(
       "--with <writer>",
-      "put this host into the group of that writer, if it has no enemy there",
+      "put this host into that writer's group, unless their opinions conflict",
     )
     .action(propose);
   withOutput(
@@ -46,9 +48,7 @@ export function splitCommands(program: Command): void {
     ),
   ).action(show);
   withOutput(
-    withHome(
-      split.command("join [plan]").description("consent to a plan, as this host's operator"),
-    ),
+    withHome(split.command("join [plan]").description("agree to a plan, as this host's operator")),
   )
     .option(
       "--file <file>",
@@ -59,9 +59,7 @@ export function splitCommands(program: Command): void {
     withTrust(
       split
         .command("follow <group>")
-        .description(
-          "continue with one of the groups: rewrites the genesis of this home or client",
-        ),
+        .description("continue with one of the groups: rewrites the local genesis file"),
     ),
   ).action(follow);
   withOutput(
@@ -79,7 +77,7 @@ function coded(code: string, message: string): Error {
   return new CodedError(code, message);
 }
 
-async function operate<T>(options: CommonOptions, path: string, body: object): Promise<T> {
+async function postToAdminPort<T>(options: CommonOptions, path: string, body: object): Promise<T> {
   const config = await loadConfig(homeDirectory(options));
   return askJson<T>(`http://${config.admin.listen}${path}`, {
     method: "POST",
@@ -90,7 +88,7 @@ async function operate<T>(options: CommonOptions, path: string, body: object): P
 
 async function propose(options: CommonOptions & { readonly with?: string }): Promise<void> {
   const body = options.with === undefined ? {} : { with: options.with };
-  const { id } = await operate<{ id: string }>(options, "/split/propose", body);
+  const { id } = await postToAdminPort<{ id: string }>(options, "/split/propose", body);
   if (options.output === "json") return sayJson({ plan: id });
   say(`proposed plan ${id.slice(0, 16)}, and this host agrees to it`);
   say("it takes effect only once all writers of a side agree; their operators run:");
@@ -105,9 +103,9 @@ async function joinPlan(
     throw new ConfigError("USAGE", "split join takes the id of a plan, or --file");
   const body =
     options.file === undefined
-      ? { plan: await wholePlan(plan ?? "", options) }
-      : { wire: await planIn(options.file) };
-  const { id } = await operate<{ id: string }>(options, "/split/join", body);
+      ? { plan: await resolvePlanId(plan ?? "", options) }
+      : { wire: await readPlanFile(options.file) };
+  const { id } = await postToAdminPort<{ id: string }>(options, "/split/join", body);
   if (options.output === "json") return sayJson({ plan: id });
   say(
     `this host agrees to plan ${id.slice(0, 16)}, and signs it once all writers of its side agree`,
@@ -116,7 +114,7 @@ async function joinPlan(
 }
 
 /** Reads a plan from the output of `split show -o json`, or from a file with the plan alone. */
-async function planIn(file: string): Promise<string> {
+async function readPlanFile(file: string): Promise<string> {
   const text = await readSaved(file);
   try {
     const json = JSON.parse(text) as { plans?: { wire?: string }[]; wire?: string };
@@ -128,30 +126,32 @@ async function planIn(file: string): Promise<string> {
   return text.trim();
 }
 
-async function wholePlan(text: string, options: CommonOptions): Promise<string> {
+async function resolvePlanId(text: string, options: CommonOptions): Promise<string> {
   const config = await loadConfig(homeDirectory(options));
   const { plans } = await askSplits(`http://${config.http.listen}`);
   const { id } = byId(plans, text, {
     idOf: (plan) => plan.id,
-    what: "plan that this host knows",
+    what: "plan on this host",
     next: "pass one from another host with --file",
   });
   return id;
 }
 
-// ── looking ──
+// ── queries ──
 
-/** Merges what all servers say about splits: each plan and each group once. Only groups are verified. */
-async function splitsOf(options: CommonOptions): Promise<{
+/** Merges the reports of all servers, without duplicate plans or groups. Only groups are verified. */
+async function collectSplits(options: CommonOptions): Promise<{
   readonly trust: EpochTrust;
   readonly plans: SplitsAnswer["plans"];
   readonly splits: readonly Split[];
 }> {
   const trust = await newestTrust(options);
-  const answers = await Promise.allSettled(
+  const responses = await Promise.allSettled(
     serversOf(options, trust).map((server) => askSplits(server, { timeoutMs: 3000 })),
   );
-  const reports = answers.flatMap((answer) => (answer.status === "fulfilled" ? answer.value : []));
+  const reports = responses.flatMap((response) =>
+    response.status === "fulfilled" ? response.value : [],
+  );
   const plans = new Map<string, SplitsAnswer["plans"][0]>();
   for (const plan of reports.flatMap((report) => report.plans)) {
     const known = plans.get(plan.id);
@@ -166,7 +166,7 @@ async function splitsOf(options: CommonOptions): Promise<{
 }
 
 async function show(options: CommonOptions): Promise<void> {
-  const { trust, plans, splits } = await splitsOf(options);
+  const { trust, plans, splits } = await collectSplits(options);
   const groups = splits.map(({ group, parent }) => describeGroup(group, parent));
   if (options.output === "json") return sayJson({ network: trust.network.group, plans, groups });
   if (plans.length === 0 && groups.length === 0) return say("no split is proposed");
@@ -196,10 +196,10 @@ async function show(options: CommonOptions): Promise<void> {
   say("no host switches on its own; choose a group with: smalti split follow GROUP");
 }
 
-// ── choosing ──
+// ── choosing a group ──
 
 async function follow(text: string, options: CommonOptions): Promise<void> {
-  const { trust, splits } = await splitsOf(options);
+  const { trust, splits } = await collectSplits(options);
   const chosen = byId(splits, text, {
     idOf: ({ group }) => group.group,
     what: "proven group",

@@ -78,9 +78,9 @@ async function upgrade(options: UpgradeFlags): Promise<void> {
     options.proposal === undefined ? undefined : await readProposal(options.proposal, trust);
   const version = proposal?.upgrade.version ?? options.to ?? protocolVersions.newest;
   const report = await epochReport(options, trust);
-  if (isSettled(report, version, options)) return;
-  const keys = await deciderKeys(options, trust);
-  // Every signer checks the writers again: the proposal may be old, or its author may lie.
+  if (reportIfUpgraded(report, version, options)) return;
+  const keys = await loadUpgradeKeys(options, trust);
+  // Every signer checks the writers again: the proposal may be old, or its author dishonest.
   const support = await announcementsFor(version, { options, trust, report });
   const release = protocolVersions.newestSince;
   const unsigned =
@@ -99,7 +99,7 @@ interface Invocation {
 }
 
 /** Loads the keys that decide an upgrade: those of administrators, or node keys of writers in a network without any. */
-async function deciderKeys(
+async function loadUpgradeKeys(
   options: DeciderOptions,
   { network }: EpochTrust,
 ): Promise<readonly LoadedKey[]> {
@@ -121,7 +121,7 @@ async function signAndSubmit(
   if (!keys.some(({ publicKey }) => administrators.includes(publicKey)))
     throw new CodedError(
       "NOT_ADMINISTRATOR",
-      "no given key may sign an upgrade of this network; name one with --sign-with",
+      "none of these keys may sign an upgrade of this network; pass one that may with --sign-with",
     );
   const signers = keys.map(({ signer }) => signer);
   const signed = withSignatures(change, signers, { configuration, verifier: trust.verifier });
@@ -142,7 +142,7 @@ async function announcementsFor(
 ): Promise<readonly ProtocolSupport[]> {
   const { force = false } = options;
   const listed = [...joiningServers(report), ...(await listedMirrors(trust))];
-  const hosts = await askHosts([...writerServers(options, trust), ...listed], version);
+  const hosts = await queryHosts([...writerServers(options, trust), ...listed], version);
   const announced = writerReadiness(hosts, version, trust);
   const conflicts = await conflictsAmong(hosts, announced, trust);
   const writers = announced.map((writer) => ({
@@ -154,18 +154,24 @@ async function announcementsFor(
   return writers.flatMap((writer) => writer.support ?? []);
 }
 
-/** Says so if the network runs the version already, or will. Throws USAGE if `--to` names an earlier one. */
-function isSettled(report: EpochReport, version: number, { output, to }: UpgradeFlags): boolean {
-  const { version: present, planned = present } = protocolIn(report);
-  if (to !== undefined && to < present)
+/**
+ * Returns true, and prints why, if the version is already running or planned. Throws USAGE if `--to` is an earlier one.
+ */
+function reportIfUpgraded(
+  report: EpochReport,
+  version: number,
+  { output, to }: UpgradeFlags,
+): boolean {
+  const { version: current, planned = current } = protocolIn(report);
+  if (to !== undefined && to < current)
     throw new CodedError(
       "USAGE",
-      `the network runs protocol version ${present}, and a version is never lowered`,
+      `the network runs protocol version ${current}, and a version is never lowered`,
     );
   if (planned < version) return false;
-  const isRunning = present >= version;
+  const isRunning = current >= version;
   const text = isRunning
-    ? `the network runs protocol version ${present} already`
+    ? `the network already runs protocol version ${current}`
     : plannedUpgradeText(planned);
   if (output === "json") sayJson({ state: isRunning ? "running" : "planned", missing: 0, text });
   else say(text);
@@ -185,7 +191,10 @@ function joiningServers({ next, joining }: EpochReport): readonly string[] {
   );
 }
 
-function askHosts(servers: readonly string[], version: number): Promise<readonly HostReadiness[]> {
+function queryHosts(
+  servers: readonly string[],
+  version: number,
+): Promise<readonly HostReadiness[]> {
   const distinct = new Set(servers.map((server) => server.replace(/\/+$/, "")));
   return Promise.all([...distinct].map((server) => hostReadiness(server, version)));
 }
@@ -203,7 +212,7 @@ async function conflictsAmong(
   );
 }
 
-/** Says what the upgrade will do to each host that is not ready. */
+/** Prints what the upgrade will do to each host that is not ready. */
 function warnOfHosts(
   hosts: readonly HostReadiness[],
   conflicts: ReadonlyMap<string, string>,
@@ -213,7 +222,7 @@ function warnOfHosts(
     const host = `warning: ${name} (${server})`;
     if (predatesVersions)
       note(
-        `${host} runs ${problem}, which knows nothing of protocol versions: as soon as the upgrade is decided it computes another log, and stays at its present height or exits with SAFETY_VIOLATION; it continues once smalti ${protocolVersions.newestSince} or later is installed`,
+        `${host} runs ${problem}, which predates protocol versions: as soon as the upgrade is decided, its log diverges, and it stays at its current height or exits with SAFETY_VIOLATION; it continues once smalti ${protocolVersions.newestSince} or later is installed`,
       );
     else if (name !== undefined && problem !== undefined)
       note(
@@ -222,12 +231,12 @@ function warnOfHosts(
     else if (problem !== undefined) note(`warning: ${problem}; its release is unknown`);
     if (conflicts.has(server))
       note(
-        `${host} would stop at the end of the epoch: ${conflicts.get(server)}; ${addressCure(trust)}`,
+        `${host} would stop at the end of the epoch: ${conflicts.get(server)}; ${addressRemedy(trust)}`,
       );
   }
 }
 
-function addressCure({ network }: EpochTrust): string {
+function addressRemedy({ network }: EpochTrust): string {
   const copy = "give all hosts the same addresses in genesis.json and restart them";
   return network.configuration.administrators.length === 0
     ? copy
@@ -253,7 +262,7 @@ function refuseUnready(
   const install = `install smalti ${protocolVersions.newestSince} or later on them, start them, and run this again (--from adds addresses)`;
   const steps = [
     ...(writers.some(({ support }) => support === undefined) ? [install] : []),
-    ...(hasConflicts ? [addressCure(trust)] : []),
+    ...(hasConflicts ? [addressRemedy(trust)] : []),
     ready >= quorum
       ? "--force upgrades without them, and they count as failed writers until they are repaired"
       : `even --force needs ${quorum} ready writers`,
@@ -278,9 +287,9 @@ export async function protocolOverview(
 ): Promise<{ readonly lines: readonly string[]; readonly notReady: readonly string[] }> {
   const protocol = protocolIn(report);
   const version = targetVersion(protocol);
-  // Only an upgrade is worth waiting for writers that are down.
+  // Waiting for writers that are down is worthwhile only if an upgrade is available.
   if (version === protocol.version) return { lines: protocolLines(protocol, []), notReady: [] };
-  const hosts = await askHosts(writerServers(options, trust), version);
+  const hosts = await queryHosts(writerServers(options, trust), version);
   const notReady = unreadyNames(writerReadiness(hosts, version, trust));
   return { lines: protocolLines(protocol, notReady), notReady };
 }

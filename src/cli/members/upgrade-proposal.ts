@@ -15,7 +15,9 @@ export interface UpgradeProposal {
   readonly upgrade: Upgrade;
 }
 
-/** Writes a proposal. It holds no secret. Only `change` is read back; `description` is for people. Throws USAGE. */
+/**
+ * Writes a proposal. It contains no secret. Only `change` is read back; `description` is informational. Throws USAGE.
+ */
 export async function writeProposal(file: string, { record, wire }: SignedChange): Promise<void> {
   const content = { version: 1, description: changeText(record.change), change: toBase64(wire) };
   await replaceFile(file, `${JSON.stringify(content, undefined, 2)}\n`, 0o644).catch(
@@ -32,33 +34,33 @@ export async function readProposal(
   const text = await readSaved(file).catch(
     fileError(`cannot read ${file}`, "--proposal takes the file that smalti epoch upgrade wrote"),
   );
-  const read = readChange(wireIn(text), group);
-  if (!read.ok && read.error.code === "WRONG_GROUP")
+  const parsed = readChange(extractWire(text), group);
+  if (!parsed.ok && parsed.error.code === "WRONG_GROUP")
     throw new CodedError("WRONG_GROUP", `${file} is for another network; check --genesis`);
-  const upgrade = read.ok ? read.value.record.change : undefined;
-  if (!read.ok || upgrade?.kind !== "upgrade")
+  const upgrade = parsed.ok ? parsed.value.record.change : undefined;
+  if (!parsed.ok || upgrade?.kind !== "upgrade")
     throw new CodedError(
       "USAGE",
       `${file} is not a proposed upgrade; to propose one, run: smalti epoch upgrade`,
     );
-  const { untilMs } = read.value.record;
-  const again = "to make a new one, run: smalti epoch upgrade";
+  const { untilMs } = parsed.value.record;
+  const advice = "to make a new one, run: smalti epoch upgrade";
   // Signatures for a distant deadline could be kept, and used when the signers no longer want the upgrade.
   if (untilMs <= Date.now() || untilMs > Date.now() + limits.proposalMs)
     throw new CodedError(
       "EXPIRED_CHANGE",
-      `the deadline of the proposal in ${file} is past, or too far ahead; ${again}`,
+      `the deadline of the proposal in ${file} has passed, or is too far ahead; ${advice}`,
     );
   if (supportersOf(upgrade, { group, configuration, verifier }).length < quorum)
     throw new CodedError(
       "NOT_SUPPORTED",
-      `the proposal in ${file} lacks the announcements of a quorum of the present writers; ${again}`,
+      `the proposal in ${file} lacks the announcements of a quorum of the current writers; ${advice}`,
     );
-  return { signed: read.value, upgrade };
+  return { signed: parsed.value, upgrade };
 }
 
 /** The encoded change in the text of a proposal; empty if there is none. */
-function wireIn(text: string): Uint8Array {
+function extractWire(text: string): Uint8Array {
   try {
     const { change } = JSON.parse(text) as { readonly change?: unknown };
     return (typeof change === "string" ? fromBase64(change) : undefined) ?? new Uint8Array(0);

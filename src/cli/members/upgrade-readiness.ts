@@ -12,7 +12,7 @@ import {
 } from "../../core/committee/index.ts";
 import { reportOf } from "./change.ts";
 
-/** What one server says about a protocol version. */
+/** One server's report of whether it supports a protocol version. */
 export interface HostReadiness {
   readonly server: string;
   /** Its own name and key, unverified; `undefined` if it does not respond. */
@@ -20,7 +20,7 @@ export interface HostReadiness {
   readonly nodeKey: PublicKey | undefined;
   /** Why it is not ready; `undefined` if it is. */
   readonly problem: string | undefined;
-  /** Whether it runs a release before 0.3.0, which knows nothing of protocol versions. */
+  /** Whether it runs a release before 0.3.0, which predates protocol versions. */
   readonly predatesVersions: boolean;
   /** Its announcement of that version, unverified. */
   readonly support: ProtocolSupport | undefined;
@@ -34,7 +34,7 @@ export interface WriterReadiness {
   readonly problem: string | undefined;
 }
 
-const request = { timeoutMs: 3000, deadlineMs: 5000 };
+const requestOptions = { timeoutMs: 3000, deadlineMs: 5000 };
 const shortText = v.pipe(v.string(), v.maxLength(128));
 const nodeKey = v.custom<PublicKey>(isPublicKey);
 const statusSchema = v.object({
@@ -47,9 +47,9 @@ const announcementsSchema = v.object({
   support: v.array(v.object({ version: v.number(), signature: shortText })),
 });
 
-/** Asks a server whether it supports a protocol version. Never rejects. */
+/** Queries whether a server supports a protocol version. Never rejects. */
 export async function hostReadiness(server: string, version: number): Promise<HostReadiness> {
-  const silent = {
+  const unknownHost = {
     server,
     name: undefined,
     nodeKey: undefined,
@@ -57,28 +57,36 @@ export async function hostReadiness(server: string, version: number): Promise<Ho
     support: undefined,
   };
   try {
-    const status = v.parse(statusSchema, await askJson(`${server}/.smalti/status.json`, request));
-    const host = { ...silent, name: status.moniker, nodeKey: status.nodeKey };
+    const status = v.parse(
+      statusSchema,
+      await askJson(`${server}/.smalti/status.json`, requestOptions),
+    );
+    const host = { ...unknownHost, name: status.moniker, nodeKey: status.nodeKey };
     const problem = `release ${status.version}`;
     if (status.protocol === undefined)
       return { ...host, predatesVersions: true, problem: version > 1 ? problem : undefined };
     const { support } = v.parse(
       announcementsSchema,
-      await askJson(`${server}/.smalti/v1/protocols`, request),
+      await askJson(`${server}/.smalti/v1/protocols`, requestOptions),
     );
-    const signature = fromBase64(support.find((one) => one.version === version)?.signature ?? "");
+    const signature = fromBase64(
+      support.find((entry) => entry.version === version)?.signature ?? "",
+    );
     if (signature?.length !== 64) return { ...host, problem };
     return { ...host, problem: undefined, support: { nodeKey: status.nodeKey, signature } };
   } catch (error) {
-    const isAnswered = error instanceof v.ValiError || error instanceof ServerError;
+    const hasResponded = error instanceof v.ValiError || error instanceof ServerError;
     return {
-      ...silent,
-      problem: `${isAnswered ? "no valid response" : "no response"} from ${server}`,
+      ...unknownHost,
+      problem: `${hasResponded ? "no valid response" : "no response"} from ${server}`,
     };
   }
 }
 
-/** Finds and verifies each writer's announcement. Any server may have brought it: the signature says whose it is. */
+/**
+ * Finds and verifies each writer's announcement. It may come from any server, since the signature identifies the
+ * writer.
+ */
 export function writerReadiness(
   hosts: readonly HostReadiness[],
   version: number,
@@ -105,7 +113,10 @@ export function writerReadiness(
   });
 }
 
-/** Whether the writers' addresses are hints: the identity does not cover them, so each host's genesis may have others. */
+/**
+ * Whether the writers' addresses are only hints: the network's identity does not cover them, so each host's genesis may
+ * differ.
+ */
 export function hasAddressHints(network: Network): boolean {
   const { threshold, epochMs } = network.genesis;
   return (
@@ -117,7 +128,7 @@ export function hasAddressHints(network: Network): boolean {
 
 /**
  * Compares the addresses that hosts would put into the next configuration. Returns, for each server that differs from
- * most `writers`, how it differs. Such a host would compute another log at the end of the epoch, and stop.
+ * most `writers`, how it differs. Such a host's log would diverge at the end of the epoch, and the host would stop.
  */
 export async function addressConflicts(
   servers: readonly string[],
@@ -126,7 +137,7 @@ export async function addressConflicts(
   const configurations = new Map<string, EpochConfiguration>();
   await Promise.all(
     servers.map(async (server) => {
-      const report = await reportOf(server, AbortSignal.timeout(request.deadlineMs)).catch(
+      const report = await reportOf(server, AbortSignal.timeout(requestOptions.deadlineMs)).catch(
         () => undefined,
       );
       if (report === undefined) return;
@@ -139,19 +150,19 @@ export async function addressConflicts(
   const candidates = writers.flatMap((server) => configurations.get(server) ?? []);
   const votes = (candidate: EpochConfiguration): number =>
     candidates.filter((other) => differences(other, candidate).length === 0).length;
-  const [usual] = candidates.toSorted((a, b) => votes(b) - votes(a));
+  const [majority] = candidates.toSorted((a, b) => votes(b) - votes(a));
   const conflicts = new Map<string, string>();
   for (const [server, configuration] of configurations) {
-    const names = usual === undefined ? [] : differences(configuration, usual);
+    const names = majority === undefined ? [] : differences(configuration, majority);
     if (names.length > 0)
-      conflicts.set(server, `its genesis has other addresses for ${names.join(" and ")}`);
+      conflicts.set(server, `its genesis has different addresses for ${names.join(" and ")}`);
     else if (configurationFault(configuration) !== undefined)
-      conflicts.set(server, "its genesis has an address that hosts cannot read back");
+      conflicts.set(server, "its genesis has an address that hosts cannot parse");
   }
   return conflicts;
 }
 
-/** Names the writers that have other addresses in one configuration than in another. */
+/** Names the writers whose addresses differ between two configurations. */
 function differences(own: EpochConfiguration, other: EpochConfiguration): readonly string[] {
   return own.members.flatMap(({ name, nodeKey: key, address, http }) => {
     const theirs = other.members.find((member) => member.nodeKey === key);

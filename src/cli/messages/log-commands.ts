@@ -14,12 +14,12 @@ const batchLines = 1000;
 type AppendOptions = CommonOptions &
   PrivateKeysFlag & { readonly key?: string; readonly sequence?: number };
 
-function sayPlace(
-  placed: { readonly index: number; readonly count: number },
+function printIndices(
+  range: { readonly index: number; readonly count: number },
   options: CommonOptions,
 ): void {
-  if (options.output === "json") return sayJson(placed);
-  say(`${placed.index}${placed.count > 1 ? `…${placed.index + placed.count - 1}` : ""}`);
+  if (options.output === "json") return sayJson(range);
+  say(`${range.index}${range.count > 1 ? `…${range.index + range.count - 1}` : ""}`);
 }
 
 function indexFlag(text: string): number {
@@ -28,24 +28,24 @@ function indexFlag(text: string): number {
 }
 
 /** Yields the lines of a stream as they arrive, byte for byte, without the line feeds (and carriage returns). */
-async function* linesOf(input: AsyncIterable<Buffer>): AsyncGenerator<readonly Buffer[]> {
-  let begun: Buffer[] = [];
-  const whole = (end: Buffer): Buffer => {
-    const line = Buffer.concat([...begun, end]);
-    begun = [];
+async function* readLineBatches(input: AsyncIterable<Buffer>): AsyncGenerator<readonly Buffer[]> {
+  let partial: Buffer[] = [];
+  const finishLine = (end: Buffer): Buffer => {
+    const line = Buffer.concat([...partial, end]);
+    partial = [];
     return line.at(-1) === 0x0d ? line.subarray(0, -1) : line;
   };
-  for await (const piece of input) {
+  for await (const chunk of input) {
     const lines: Buffer[] = [];
     let from = 0;
-    for (let end = piece.indexOf(0x0a); end >= 0; end = piece.indexOf(0x0a, from)) {
-      lines.push(whole(piece.subarray(from, end)));
+    for (let end = chunk.indexOf(0x0a); end >= 0; end = chunk.indexOf(0x0a, from)) {
+      lines.push(finishLine(chunk.subarray(from, end)));
       from = end + 1;
     }
-    if (from < piece.length) begun.push(piece.subarray(from));
+    if (from < chunk.length) partial.push(chunk.subarray(from));
     for (let i = 0; i < lines.length; i += batchLines) yield lines.slice(i, i + batchLines);
   }
-  if (begun.length > 0) yield [whole(Buffer.alloc(0))];
+  if (partial.length > 0) yield [finishLine(Buffer.alloc(0))];
 }
 
 /** `smalti log append|tail`: writes to and reads from the totally ordered broadcast. */
@@ -58,13 +58,15 @@ export function logCommands(program: Command): void {
     withTrust(
       log
         .command("append [messages...]")
-        .description("append messages, or the lines of standard input, each exactly once"),
+        .description(
+          "append messages, or the lines of standard input, to the ordered message log, each exactly once",
+        ),
     ),
   )
     .option("--key <file>", "key file of the client, which signs the messages (default: a new key)")
     .option(
       "--sequence <n>",
-      "sequence number of the first batch, to repeat a call that failed (default: an unused one)",
+      "sequence number of the first batch, to retry a failed call without duplicates (default: an unused one)",
       indexFlag,
     )
     .addOption(allowPrivateKeysOption())
@@ -98,21 +100,21 @@ async function appendMessages(messages: readonly string[], options: AppendOption
   const append = async (batch: readonly Uint8Array[]): Promise<void> => {
     // A key file on standard input arrives as one message for each line.
     refuseSecret(Buffer.concat(batch), "the input", { allowPrivateKeys, signer });
-    for (const placed of await appender.append(batch)) {
-      appended += placed.count;
-      sayPlace(placed, options);
+    for (const range of await appender.append(batch)) {
+      appended += range.count;
+      printIndices(range, options);
     }
   };
   try {
     if (messages.length > 0) return await append(messages.map((text) => Buffer.from(text)));
-    for await (const lines of linesOf(process.stdin)) await append(lines);
+    for await (const lines of readLineBatches(process.stdin)) await append(lines);
   } catch (error) {
-    // What a client refuses by itself was not sent.
+    // A batch that the client itself refused was never sent.
     const isSent = !["MESSAGE_TOO_LONG", "KEY_UNSAFE"].includes(String((error as CodedError).code));
     const more = isSent
-      ? ", and some of the next ones may be: look with smalti log tail before you append them again"
+      ? ", and some later ones may have been: check with smalti log tail before you append them again"
       : "";
-    if (isSent || appended > 0) note(`smalti: ${appended} messages are appended${more}`);
+    if (isSent || appended > 0) note(`smalti: ${appended} messages were appended${more}`);
     throw error;
   }
 }
@@ -121,18 +123,18 @@ async function tailMessages(
   options: CommonOptions & { readonly index: number | "now"; readonly count?: number },
 ): Promise<void> {
   const trust = await trustOf(options);
-  let left = options.count ?? Number.POSITIVE_INFINITY;
-  if (left === 0) return;
-  const onLie = ({ server, detail }: Lie): void => note(`smalti: refused ${server}: ${detail}`);
+  let remaining = options.count ?? Number.POSITIVE_INFINITY;
+  if (remaining === 0) return;
+  const onLie = ({ server, detail }: Lie): void => note(`smalti: rejected ${server}: ${detail}`);
   const servers = serversOf(options, trust);
   const reader = new BroadcastReader({ trust, servers, from: options.index, onLie });
   for await (const { index, bytes, client } of reader.messages()) {
     const message = Buffer.from(bytes).toString();
-    // What is not UTF-8 would come back as other bytes.
+    // Bytes that are not valid UTF-8 would not survive conversion to text.
     const isText = Buffer.from(message).equals(bytes);
     const base64 = isText ? {} : { base64: Buffer.from(bytes).toString("base64") };
     if (options.output === "json") sayEvent({ index, message, ...base64, client });
     else say(`${index}\t${message}`);
-    if (--left <= 0) break;
+    if (--remaining <= 0) break;
   }
 }

@@ -45,26 +45,28 @@ interface SetOptions extends CommonOptions, PrivateKeysFlag {
 export function refCommands(program: Command): void {
   const ref = program
     .command("ref")
-    .description("small named values, read and written through a quorum of the writers");
-  const writing = (command: Command): Command =>
+    .description("read and write registers: small named values stored by a quorum of writers");
+  const withWriteOptions = (command: Command): Command =>
     withOutput(withTrust(command))
       .option("--key <file>", "key file of the publisher")
       .option("--receipt <file>", "save a proof that a quorum has stored it");
-  writing(
+  withWriteOptions(
     ref
       .command("set <name> <value>")
-      .description("set a name to a value (- for standard input); needs the right ref:NAME")
+      .description(
+        "set a register (- reads the value from standard input); needs the right ref:NAME",
+      )
       .addOption(allowPrivateKeysOption()),
   ).action(async (name: string, text: string, options: SetOptions) => {
     const value = text === "-" ? await buffer(process.stdin) : utf8(text);
     if (value.length > limits.registerValueBytesMax)
       throw new ConfigError(
         "USAGE",
-        `a value has at most ${limits.registerValueBytesMax} bytes; publish a file instead, and set the name to its digest`,
+        `a value has at most ${limits.registerValueBytesMax} bytes; publish a file instead, and set the register to its digest`,
       );
     return write(name, Uint8Array.from(value), options);
   });
-  writing(ref.command("rm <name>").description("remove a name")).action(
+  withWriteOptions(ref.command("rm <name>").description("remove a register")).action(
     (name: string, options: SetOptions) => write(name, undefined, options),
   );
   readCommands(ref);
@@ -74,43 +76,47 @@ export function refCommands(program: Command): void {
 }
 
 function readCommands(ref: Command): void {
-  const reading = (command: Command): Command =>
+  const withReadOptions = (command: Command): Command =>
     withOutput(withTrust(command)).option(
       "--max-age <time>",
-      "refuse to read if the writers last confirmed the newest state longer ago (90s, 24h, none)",
+      "fail if the writers have not confirmed the newest state within this time (90s, 24h, none)",
       secondsFlag,
     );
-  reading(
+  withReadOptions(
     ref
       .command("get <name...>")
-      .description("print the value of a name, or the values of several at one moment"),
+      .description("print the value of a register; several registers are read atomically"),
   )
     .option("--raw", "write exactly the stored bytes")
     .action(get);
-  reading(ref.command("ls [prefix]").description("list names and their values")).action(list);
-  reading(
+  withReadOptions(ref.command("ls [prefix]").description("list registers and their values")).action(
+    list,
+  );
+  withReadOptions(
     ref
       .command("history <name>")
-      .description("list the earlier values of a name that the writers remember"),
+      .description("list the earlier values of a register that the writers still store"),
   ).action(history);
-  reading(
-    ref.command("watch <name>").description("print the value of a name, and every new one"),
+  withReadOptions(
+    ref
+      .command("watch <name>")
+      .description("print the value of a register, and then each new value"),
   ).action(watch);
 }
 
-/** Time that a finished command gives the remaining writers to store what a quorum has, milliseconds. */
+/** How long a finished command lets the remaining writers store a value that a quorum already has, milliseconds. */
 const graceMs = 50;
 
 function checkName(name: string): void {
   if (!isRegisterName(name))
     throw new ConfigError(
       "USAGE",
-      `${JSON.stringify(name)} cannot be a register's name: tree names separated by slashes, at most ${limits.registerNameBytesMax} characters`,
+      `${JSON.stringify(name)} is not a valid register name: use tree names separated by slashes, at most ${limits.registerNameBytesMax} characters`,
     );
 }
 
-/** Makes a client of registers. With `--max-age`, it first checks when the writers last confirmed the newest state. */
-async function registersOf(
+/** Creates a register client. With `--max-age`, first checks when the writers last confirmed the newest state. */
+async function openRegisters(
   options: CommonOptions,
 ): Promise<{ readonly trust: EpochTrust; readonly registers: RegisterClient }> {
   const trust = await newestTrust(options);
@@ -129,37 +135,37 @@ async function write(
   const { signer } = await keyOf(options, "publisher");
   if (value !== undefined)
     refuseSecret(value, "the value", { allowPrivateKeys: options.allowPrivateKeys, signer });
-  const { trust, registers } = await registersOf(options);
+  const { trust, registers } = await openRegisters(options);
   const written = await registers.write(name, value, signer);
   if (options.receipt !== undefined)
     await writeFile(options.receipt, writeRegisterReceipt(written, trust.hops));
   const { record, stored } = written;
   const servers = stored.votes.map(([author]) => trust.network.writers[author]?.name ?? "");
   if (options.output === "json")
-    return sayJson({ ...rowOf(name, record), epoch: stored.epoch, stored: servers });
-  const what = value === undefined ? `${name} is removed` : `${name} is set`;
-  say(`${pc.green(what)}; ${servers.length} writers have stored it`);
+    return sayJson({ ...toJsonRow(name, record), epoch: stored.epoch, stored: servers });
+  const summary = value === undefined ? `${name} is removed` : `${name} is set`;
+  say(`${pc.green(summary)}; ${servers.length} writers have stored it`);
 }
 
-/** Reads registers at one moment: from quorums of the writers, or with `--from` through any one host. */
+/** Reads several registers atomically: from quorums of the writers, or with `--from` through any one host. */
 async function readAll(
   names: readonly string[],
   options: CommonOptions,
 ): Promise<readonly (RegisterRecord | undefined)[]> {
-  const { trust, registers } = await registersOf(options);
-  const through = async (name: string): Promise<Pick<ReadRegister, "record">> => {
-    const { answer } = await askAny(serversOf(options, trust), async (server, signal) => {
-      const found = await askRelay(trust, server, { name, signal });
-      if (!found.ok) throw new CodedError(found.error.code, `${server}: ${found.error.detail}`);
-      return found.value;
+  const { trust, registers } = await openRegisters(options);
+  const readViaRelay = async (name: string): Promise<Pick<ReadRegister, "record">> => {
+    const { answer: response } = await askAny(serversOf(options, trust), async (server, signal) => {
+      const result = await askRelay(trust, server, { name, signal });
+      if (!result.ok) throw new CodedError(result.error.code, `${server}: ${result.error.detail}`);
+      return result.value;
     });
-    return answer;
+    return response;
   };
-  const found =
+  const results =
     options.from === undefined
       ? await registers.readTogether(names)
-      : await togetherBy(through, names);
-  return found.map(({ record }) => record);
+      : await togetherBy(readViaRelay, names);
+  return results.map(({ record }) => record);
 }
 
 async function get(
@@ -171,58 +177,64 @@ async function get(
   if (options.raw === true && !isOne)
     throw new ConfigError(
       "USAGE",
-      "--raw writes the bytes of one name; read several with: -o json",
+      "--raw writes the bytes of one register; read several with: -o json",
     );
   const records = await readAll(names, options);
-  const found = names.map((name, i) => ({ name, record: records[i] }));
+  const entries = names.map((name, i) => ({ name, record: records[i] }));
   if (options.output === "json") {
-    const rows = found.map(({ name, record }) => rowOf(name, record));
+    const rows = entries.map(({ name, record }) => toJsonRow(name, record));
     return sayJson(isOne ? rows[0] : rows);
   }
-  const [missing] = found.filter(({ record }) => record?.value === undefined);
+  const [missing] = entries.filter(({ record }) => record?.value === undefined);
   if (missing !== undefined)
     throw new CodedError(
       "NOT_FOUND",
-      `${missing.name} has no value; list names with: smalti ref ls`,
+      `${missing.name} has no value; list the registers with: smalti ref ls`,
     );
   const [first] = records;
   if (options.raw === true) process.stdout.write(first?.value ?? "");
-  else if (isOne && first !== undefined) say(textOf(first));
+  else if (isOne && first !== undefined) say(valueText(first));
   else
     sayTable(
       ["name", "value"],
-      records.flatMap((one) => (one === undefined ? [] : [[one.name, textOf(one)]])),
+      records.flatMap((record) => (record === undefined ? [] : [[record.name, valueText(record)]])),
     );
 }
 
 async function list(prefix: string | undefined, options: CommonOptions): Promise<void> {
-  const { registers } = await registersOf(options);
-  const found: RegisterRecord[] = [];
-  for await (const record of registers.list(prefix)) found.push(record);
-  if (options.output === "json") return sayJson(found.map((one) => rowOf(one.name, one)));
+  const { registers } = await openRegisters(options);
+  const records: RegisterRecord[] = [];
+  for await (const record of registers.list(prefix)) records.push(record);
+  if (options.output === "json")
+    return sayJson(records.map((record) => toJsonRow(record.name, record)));
   sayTable(
     ["name", "value", "written", "by"],
-    found.map((one) => [one.name, textOf(one), `${one.at.n} times`, one.at.client.slice(0, 16)]),
+    records.map((record) => [
+      record.name,
+      valueText(record),
+      `${record.at.n} times`,
+      record.at.client.slice(0, 16),
+    ]),
   );
 }
 
 async function history(name: string, options: CommonOptions): Promise<void> {
   checkName(name);
-  const { registers } = await registersOf(options);
+  const { registers } = await openRegisters(options);
   const past = await registers.past(name);
-  if (options.output === "json") return sayJson(past.map((one) => rowOf(name, one)));
+  if (options.output === "json") return sayJson(past.map((record) => toJsonRow(name, record)));
   sayTable(
     ["", "value", "by"],
-    past.map((one) => [String(one.at.n), textOf(one), one.at.client.slice(0, 16)]),
+    past.map((record) => [String(record.at.n), valueText(record), record.at.client.slice(0, 16)]),
   );
 }
 
 async function watch(name: string, options: CommonOptions): Promise<void> {
   checkName(name);
-  const { registers } = await registersOf(options);
+  const { registers } = await openRegisters(options);
   for await (const record of registers.watch(name)) {
-    if (options.output === "json") sayEvent(rowOf(name, record));
-    else say(record === undefined ? pc.dim("(no value yet)") : textOf(record));
+    if (options.output === "json") sayEvent(toJsonRow(name, record));
+    else say(record === undefined ? pc.dim("(no value yet)") : valueText(record));
   }
 }
 
@@ -230,17 +242,18 @@ async function verify(file: string, options: CommonOptions): Promise<void> {
   const proven = checkRegisterReceipt(await trustOf(options), await readLines(file));
   if (!proven.ok) throw new CodedError(proven.error.code, `${file}: ${proven.error.detail}`);
   const { record, epoch, servers } = proven.value;
-  if (options.output === "json") return sayJson({ ...rowOf(record.name, record), epoch, servers });
-  say(`${pc.green("verified")}: ${record.name} was ${textOf(record)}`);
+  if (options.output === "json")
+    return sayJson({ ...toJsonRow(record.name, record), epoch, servers });
+  say(`${pc.green("verified")}: ${record.name} was ${valueText(record)}`);
   say(`stored by ${servers.join(", ")} in epoch ${epoch}, written by ${record.at.client}`);
 }
 
-function textOf({ value }: RegisterRecord): string {
+function valueText({ value }: RegisterRecord): string {
   if (value === undefined) return pc.dim("(removed)");
   return fromUtf8(value)?.replace(/\r?\n$/, "") ?? `base64:${toBase64(value)}`;
 }
 
-function rowOf(name: string, record: RegisterRecord | undefined): object {
+function toJsonRow(name: string, record: RegisterRecord | undefined): object {
   const value = record?.value;
   return {
     name,

@@ -35,11 +35,13 @@ import {
 import { bytesText, exitCodes, note, say, sayJson, sayTable } from "../lib/output.ts";
 import { decideWith, newestTrust } from "../members/change.ts";
 
-/** Verbs for the hosts' opinions of one another, and for proofs of misbehaviour. */
+/** Commands for the hosts' opinions of one another, and for proofs of misbehaviour. */
 export function accountabilityCommands(program: Command): void {
   const opinion = program
     .command("opinion")
-    .description("opinions of the hosts about one another, and their reasons");
+    .description(
+      "show or override failure detection: which hosts consider which ok, suspected or dead",
+    );
   withOutput(withTrust(opinion.command("ls").description("print the matrix of opinions"))).action(
     listOpinions,
   );
@@ -52,17 +54,19 @@ export function accountabilityCommands(program: Command): void {
     opinion
       .command("set <host> <opinion>")
       .description(
-        "set this host's opinion of another one: ok, suspected or dead; auto: let the detector decide",
+        "set this host's opinion of another one: ok, suspected or dead; auto lets the failure detector decide",
       ),
   ).action(setOpinion);
   withOutput(
     withTrust(
       opinion
         .command("appeal <host>")
-        .description("pardon a convicted host; needs an administrator's key"),
+        .description(
+          "pardon a host that was convicted of misbehaviour; needs an administrator's key",
+        ),
     ),
   )
-    .requiredOption("--why <reason>", "reason, recorded in the order")
+    .requiredOption("--why <reason>", "reason for the pardon, which is recorded permanently")
     .option("--key <file>", "key file of the administrator")
     .action(appeal);
   evidenceCommands(program);
@@ -71,13 +75,13 @@ export function accountabilityCommands(program: Command): void {
 function evidenceCommands(program: Command): void {
   const evidence = program
     .command("evidence")
-    .description("proofs of misbehaviour, which anybody can check");
-  withOutput(withTrust(evidence.command("ls").description("list the proofs of a host"))).action(
-    listEvidence,
-  );
+    .description("list, verify and submit proofs that a host misbehaved");
+  withOutput(
+    withTrust(evidence.command("ls").description("list the proofs that a server has")),
+  ).action(listEvidence);
   withOutput(
     withTrust(evidence.command("show <id-or-file>").description("verify and print a proof")),
-  ).action((what: string, options: CommonOptions) => show(what, options));
+  ).action((idOrFile: string, options: CommonOptions) => show(idOrFile, options));
   withOutput(
     withTrust(
       evidence
@@ -98,10 +102,10 @@ function evidenceCommands(program: Command): void {
     ),
   )
     .option("--out <file>", "file for the proof (default: ID.evidence)")
-    .option("--submit", "submit the proof to the order")
+    .option("--submit", "submit the proof to the writers")
     .action(collect);
   withOutput(
-    withTrust(evidence.command("submit <file>").description("submit a proof to the order")),
+    withTrust(evidence.command("submit <file>").description("submit a proof to the writers")),
   ).action(submit);
 }
 
@@ -109,14 +113,17 @@ function coded(code: string, message: string): Error {
   return new CodedError(code, message);
 }
 
-/** Returns the first answer. If there is none, throws the first refusal, or else NO_SERVER. */
-async function firstAnswer<T>(
+/** Returns the first successful response. If there is none, throws the first refusal, or else NO_SERVER. */
+async function firstResponse<T>(
   options: CommonOptions,
-  ask: (server: string) => Promise<T>,
+  request: (server: string) => Promise<T>,
 ): Promise<T> {
   const servers = await answeringFirst(serversOf(options, await trustOf(options)));
-  const { answers, errors } = await askMany({ choice: new InOrder(servers), ask });
-  for (const answer of answers.values()) return answer;
+  const { answers: responses, errors } = await askMany({
+    choice: new InOrder(servers),
+    ask: request,
+  });
+  for (const response of responses.values()) return response;
   const isRefusal = (error: unknown): boolean =>
     error instanceof ServerError &&
     error.status >= 400 &&
@@ -126,13 +133,13 @@ async function firstAnswer<T>(
   const reasons = [...errors.values()].map((error) =>
     error instanceof Error ? error.message : String(error),
   );
-  // One refusing server may be lying. If no other answers, its refusal counts.
+  // A single refusal may be dishonest, so it counts only if no other server succeeds.
   if (refusal !== undefined) throw refusal;
-  throw coded("NO_SERVER", `no server answers\n  ${reasons.join("\n  ")}`);
+  throw coded("NO_SERVER", `no server responds\n  ${reasons.join("\n  ")}`);
 }
 
-function reportOf(options: CommonOptions): Promise<OpinionsReport> {
-  return firstAnswer(options, (server) =>
+function fetchOpinions(options: CommonOptions): Promise<OpinionsReport> {
+  return firstResponse(options, (server) =>
     askJson<OpinionsReport>(`${server}/.smalti/opinions.json`, { timeoutMs: 5000 }),
   );
 }
@@ -149,22 +156,22 @@ function coloured(opinion: string): string {
 }
 
 async function listOpinions(options: CommonOptions): Promise<void> {
-  const report = await reportOf(options);
+  const report = await fetchOpinions(options);
   if (options.output === "json") return sayJson(report);
   const { writers, matrix, convicted, own, host } = report;
   const isCorrupt = (name: string): boolean =>
     convicted.some((row) => row.host === name && row.pardon === "");
-  const cell = (by: string, about: string): string => {
-    if (by === about) return pc.dim("·");
-    return coloured(isCorrupt(about) ? "corrupt" : (matrix[by]?.[about] ?? "ok"));
+  const cell = (observer: string, about: string): string => {
+    if (observer === about) return pc.dim("·");
+    return coloured(isCorrupt(about) ? "corrupt" : (matrix[observer]?.[about] ?? "ok"));
   };
   sayTable(
     ["by \\ about", ...writers],
-    writers.map((by) => [by, ...writers.map((about) => cell(by, about))]),
+    writers.map((observer) => [observer, ...writers.map((about) => cell(observer, about))]),
   );
-  const odd = own.filter(({ opinion }) => opinion !== "ok");
-  if (odd.length > 0) say(`\ncurrent opinions of ${host}:`);
-  for (const { about, explained } of odd) say(`  ${about}  ${explained}`);
+  const notOk = own.filter(({ opinion }) => opinion !== "ok");
+  if (notOk.length > 0) say(`\ncurrent opinions of ${host}:`);
+  for (const { about, explained } of notOk) say(`  ${about}  ${explained}`);
   if (convicted.length > 0) say("\nconvicted:");
   for (const row of convicted) say(`  ${convictionText(row)}`);
   if (report.leaving.length > 0)
@@ -172,36 +179,36 @@ async function listOpinions(options: CommonOptions): Promise<void> {
 }
 
 function convictionText({ host, role, kind, count, evidence, pardon }: ConvictionRow): string {
-  const often = count > 1 ? `, proven ${count} times` : "";
-  const after = pardon === "" ? "" : pc.dim(` pardoned: ${pardon}`);
-  return `${host} (${role}): ${kind}${often}, evidence ${evidence.slice(0, 16)}${after}`;
+  const countText = count > 1 ? `, proven ${count} times` : "";
+  const pardonText = pardon === "" ? "" : pc.dim(` pardoned: ${pardon}`);
+  return `${host} (${role}): ${kind}${countText}, evidence ${evidence.slice(0, 16)}${pardonText}`;
 }
 
 async function explain(host: string, options: CommonOptions): Promise<void> {
-  const report = await reportOf(options);
+  const report = await fetchOpinions(options);
   const conviction = report.convicted.find((row) => row.host === host || row.key === host);
   if (!report.writers.includes(host) && conviction === undefined)
     throw coded("USAGE", `${host} is not a writer, and nothing is proven against it`);
-  const about = [...report.reasons, ...report.own].filter((row) => row.about === host);
-  const { evidence } = await evidenceOf(options);
+  const opinions = [...report.reasons, ...report.own].filter((row) => row.about === host);
+  const { evidence } = await fetchEvidenceList(options);
   const proofs = evidence.filter((row) => row.host === host || row.key === host);
   const leaves = report.leaving.includes(host);
   if (options.output === "json")
-    return sayJson({ host, conviction, opinions: about, evidence: proofs, leaves });
+    return sayJson({ host, conviction, opinions, evidence: proofs, leaves });
   if (conviction === undefined) say(`${host}: nothing is proven against it`);
   else
     say(
       `${conviction.pardon === "" ? pc.red("corrupt") : "pardoned"}: ${convictionText(conviction)}`,
     );
-  for (const { by, explained } of about) say(`  ${by}: ${explained}`);
+  for (const { by: observer, explained } of opinions) say(`  ${observer}: ${explained}`);
   for (const { id, detail } of proofs) say(`  ${id.slice(0, 16)}  ${detail}`);
-  if (about.length === 0) say("  all opinions of it are ok");
-  if (conviction?.pardon === "") tellConsequences(host, conviction, leaves);
+  if (opinions.length === 0) say("  all opinions of it are ok");
+  if (conviction?.pardon === "") printConsequences(host, conviction, leaves);
 }
 
-function tellConsequences(host: string, { evidence }: ConvictionRow, leaves: boolean): void {
+function printConsequences(host: string, { evidence }: ConvictionRow, leaves: boolean): void {
   say(
-    `the others do not wait for it and refuse its twins${leaves ? "; the next epoch excludes it" : ""}`,
+    `the other writers do not wait for it, and reject its conflicting blocks${leaves ? "; the next epoch excludes it" : ""}`,
   );
   say("check the proof yourself:");
   say(`  smalti evidence export ${evidence.slice(0, 16)}`);
@@ -219,7 +226,7 @@ async function setOpinion(host: string, opinion: string, options: CommonOptions)
   });
   say(
     opinion === "auto"
-      ? `${host}: the detector decides`
+      ? `${host}: the failure detector decides`
       : `${host}: ${opinion} from now on, until this host restarts or the epoch ends`,
   );
 }
@@ -234,24 +241,24 @@ async function appeal(
     throw new ConfigError("USAGE", `--why takes at most ${limits.reasonBytesMax} bytes`);
   const { culprit, id: evidence, detail } = await provenAgainst(host, options, trust);
   note(`pardoning: ${detail}`);
-  const about = { culprit, evidence, reason: options.why };
+  const terms = { culprit, evidence, reason: options.why };
   const { group, configuration } = trust.network;
   if (configuration.threshold > 1)
-    return void (await decideWith({ kind: "pardon", ...about }, [key], options));
-  const pardon = signPardon({ group, administrator: key.publicKey, ...about }, key.signer);
-  const { id } = await firstAnswer(options, (server) =>
+    return void (await decideWith({ kind: "pardon", ...terms }, [key], options));
+  const pardon = signPardon({ group, administrator: key.publicKey, ...terms }, key.signer);
+  const { id } = await firstResponse(options, (server) =>
     post<{ id: string }>(`${server}/.smalti/v1/pardons`, pardon.wire),
   );
   if (options.output === "json") return sayJson({ id, host, evidence });
-  say(`${host} is pardoned once this is ordered; its next misdeed convicts it again`);
+  say(`${host} is pardoned once this is committed; any further misbehaviour convicts it again`);
 }
 
 /**
- * Returns the verdict on the last proof against a host. A server may name any key and any proof, so both must be those
- * of this host. Throws NOTHING_TO_PARDON, VERIFICATION_FAILED.
+ * Returns the verdict on the last proof against a host. A server may name any key and any proof, so this checks that
+ * both belong to that host. Throws NOTHING_TO_PARDON, VERIFICATION_FAILED.
  */
 async function provenAgainst(host: string, options: CommonOptions, trust: Trust): Promise<Verdict> {
-  const { convicted } = await reportOf(options);
+  const { convicted } = await fetchOpinions(options);
   const conviction = convicted.find((row) => row.host === host || row.key === host);
   if (conviction === undefined || conviction.pardon !== "")
     throw coded("NOTHING_TO_PARDON", `${host} is not convicted, or was pardoned already`);
@@ -259,7 +266,7 @@ async function provenAgainst(host: string, options: CommonOptions, trust: Trust)
   const key = verdict.ok ? verdict.value.culprit : "";
   const name = trust.network.writers.find(({ nodeKey }) => nodeKey === key)?.name;
   if (verdict.ok && [key, name ?? key.slice(0, 16)].includes(host)) return verdict.value;
-  throw coded("VERIFICATION_FAILED", `what the server shows is no proof against ${host}`);
+  throw coded("VERIFICATION_FAILED", `the server's evidence is not a valid proof against ${host}`);
 }
 
 function post<T>(url: string, body: Uint8Array): Promise<T> {
@@ -272,10 +279,10 @@ function post<T>(url: string, body: Uint8Array): Promise<T> {
 
 // ── evidence ──
 
-function evidenceOf(
+function fetchEvidenceList(
   options: CommonOptions,
 ): Promise<{ readonly evidence: readonly EvidenceRow[] }> {
-  return firstAnswer(options, (server) =>
+  return firstResponse(options, (server) =>
     askJson<{ evidence: readonly EvidenceRow[] }>(`${server}/.smalti/evidence`, {
       timeoutMs: 5000,
     }),
@@ -283,11 +290,11 @@ function evidenceOf(
 }
 
 async function listEvidence(options: CommonOptions): Promise<void> {
-  const { evidence } = await evidenceOf(options);
+  const { evidence } = await fetchEvidenceList(options);
   if (options.output === "json") return sayJson(evidence);
-  if (evidence.length === 0) return say("nothing is proven against anybody");
+  if (evidence.length === 0) return say("there are no proofs of misbehaviour");
   sayTable(
-    ["id", "host", "misdeed", "size", "state"],
+    ["id", "host", "misbehaviour", "size", "state"],
     evidence.map(({ id, host, detail, bytes, state }) => [
       id.slice(0, 16),
       host,
@@ -298,22 +305,22 @@ async function listEvidence(options: CommonOptions): Promise<void> {
   );
 }
 
-/** Completes the beginning of an id, from the proofs that a host has. */
-async function wholeId(text: string, options: CommonOptions): Promise<Digest> {
+/** Expands an id prefix to the full id, using a host's list of proofs. */
+async function resolveEvidenceId(text: string, options: CommonOptions): Promise<Digest> {
   if (isDigest(text)) return text;
-  const { evidence } = await evidenceOf(options);
-  const about = { what: "evidence", next: "list it with: smalti evidence ls" };
-  return byId(evidence, text, { ...about, idOf: ({ id }) => id }).id as Digest;
+  const { evidence } = await fetchEvidenceList(options);
+  const lookup = { what: "evidence", next: "list it with: smalti evidence ls" };
+  return byId(evidence, text, { ...lookup, idOf: ({ id }) => id }).id as Digest;
 }
 
 async function fetchProof(text: string, options: CommonOptions): Promise<Uint8Array> {
-  const id = await wholeId(text, options);
-  return firstAnswer(options, (server) =>
+  const id = await resolveEvidenceId(text, options);
+  return firstResponse(options, (server) =>
     askBytes(`${server}/.smalti/evidence/${id}`, limits.frameBytesMax),
   );
 }
 
-async function judged(wire: Uint8Array, options: CommonOptions): Promise<Result<Verdict>> {
+async function verifyEvidence(wire: Uint8Array, options: CommonOptions): Promise<Result<Verdict>> {
   const { network, verifier } = await trustOf(options);
   return judge(wire, { network, verifier });
 }
@@ -326,19 +333,20 @@ async function readProof(file: string): Promise<Uint8Array> {
   }
 }
 
-async function show(what: string, options: CommonOptions): Promise<void> {
-  const isId = /^[0-9a-f]{8,64}$/.test(what);
-  const wire = isId ? await fetchProof(what, options) : await readProof(what);
-  await tell(wire, options);
+async function show(idOrFile: string, options: CommonOptions): Promise<void> {
+  const isId = /^[0-9a-f]{8,64}$/.test(idOrFile);
+  const wire = isId ? await fetchProof(idOrFile, options) : await readProof(idOrFile);
+  await printVerdict(wire, options);
 }
 
 async function verify(file: string, options: CommonOptions): Promise<void> {
-  await tell(await readProof(file), options);
+  await printVerdict(await readProof(file), options);
 }
 
-async function tell(wire: Uint8Array, options: CommonOptions): Promise<void> {
-  const verdict = await judged(wire, options);
-  if (!verdict.ok) throw coded("VERIFICATION_FAILED", `it proves nothing: ${verdict.error.detail}`);
+async function printVerdict(wire: Uint8Array, options: CommonOptions): Promise<void> {
+  const verdict = await verifyEvidence(wire, options);
+  if (!verdict.ok)
+    throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
   const { id, group, kind, culprit, detail, offence } = verdict.value;
   if (options.output === "json")
     return sayJson({
@@ -361,28 +369,32 @@ async function exportProof(
   options: CommonOptions & { readonly out?: string },
 ): Promise<void> {
   const wire = await fetchProof(text, options);
-  const verdict = await judged(wire, options);
-  if (!verdict.ok) throw coded("VERIFICATION_FAILED", `it proves nothing: ${verdict.error.detail}`);
+  const verdict = await verifyEvidence(wire, options);
+  if (!verdict.ok)
+    throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
   const file = options.out ?? `${verdict.value.id.slice(0, 16)}.evidence`;
   await writeFile(file, wire, { flag: "wx" });
   say(`${file}: ${verdict.value.detail}`);
 }
 
 async function collect(
-  typed: string,
+  argument: string,
   options: CommonOptions & { readonly out?: string; readonly submit?: boolean },
 ): Promise<void> {
-  const url = keepLoginOf(typed);
+  const url = keepLoginOf(argument);
   const trust = await trustOf(options);
-  const answer = await askSigned(trust, url);
-  if (answer.receipt === undefined)
-    throw coded("NO_RECEIPT", `${url}: ${answer.problem}; nothing can be proven, try another host`);
-  const checked = await checkReceipt(trust, serversOf(options, trust), answer.receipt);
+  const response = await askSigned(trust, url);
+  if (response.receipt === undefined)
+    throw coded(
+      "NO_RECEIPT",
+      `${url}: ${response.problem}; nothing can be proven, try another host`,
+    );
+  const checked = await checkReceipt(trust, serversOf(options, trust), response.receipt);
   if (checked.kind === "unknown") throw coded("NO_SERVER", checked.detail);
   if (checked.kind === "right") {
-    const { height, key } = answer.receipt.claim;
+    const { height, key } = response.receipt.claim;
     if (options.output === "json") return sayJson({ ok: true, height, key });
-    return say(`${pc.green("right")}: ${url} is what the writers certified for height ${height}`);
+    return say(`${pc.green("correct")}: ${url} is what the writers certified for height ${height}`);
   }
   const id = evidenceId(checked.evidence);
   const file = options.out ?? `${id.slice(0, 16)}.evidence`;
@@ -395,12 +407,13 @@ async function collect(
 
 async function submit(file: string, options: CommonOptions): Promise<void> {
   const wire = await readProof(file);
-  const verdict = await judged(wire, options);
-  if (!verdict.ok) throw coded("VERIFICATION_FAILED", `it proves nothing: ${verdict.error.detail}`);
-  const { id, detail } = await firstAnswer(options, (server) =>
+  const verdict = await verifyEvidence(wire, options);
+  if (!verdict.ok)
+    throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
+  const { id, detail } = await firstResponse(options, (server) =>
     post<{ id: string; detail: string }>(`${server}/.smalti/v1/evidence`, wire),
   );
   if (options.output === "json") return sayJson({ id, detail });
   say(`accepted: ${detail}`);
-  note(pc.dim(`evidence ${id}; once it is ordered, smalti evidence ls shows it`));
+  note(pc.dim(`evidence ${id}; once it is committed, smalti evidence ls shows it`));
 }

@@ -24,7 +24,7 @@ export function auditCommand(program: Command): void {
       program
         .command("audit <url>")
         .description(
-          "check a mirror from outside: compare its height with other servers, and verify random files",
+          "audit a mirror: compare its height with other servers, and verify random files",
         ),
     ),
   )
@@ -32,12 +32,12 @@ export function auditCommand(program: Command): void {
     .option("--full", "verify all files")
     .option("--sign", "sign the report with the publisher's key (--key)")
     .option("--key <file>", "key file to sign with")
-    .option("--evidence <file>", "file for the proof, if the mirror signed a wrong answer")
+    .option("--evidence <file>", "file for the proof, if the mirror signed a wrong response")
     .action(audit);
 }
 
-async function audit(typed: string, options: AuditFlags): Promise<void> {
-  const url = keepLoginOf(typed);
+async function audit(argument: string, options: AuditFlags): Promise<void> {
+  const url = keepLoginOf(argument);
   const { trust, client } = await clientOf(options);
   const bar = progressBar("verifying", "files");
   const report = await auditMirror({
@@ -50,7 +50,7 @@ async function audit(typed: string, options: AuditFlags): Promise<void> {
   const proof = report.samples.find(({ evidence }) => evidence !== undefined)?.evidence;
   if (proof !== undefined && options.evidence !== undefined)
     await writeFile(options.evidence, proof);
-  const told = {
+  const json = {
     ...report,
     samples: report.samples.map(({ evidence, ...rest }) => ({
       ...rest,
@@ -58,31 +58,31 @@ async function audit(typed: string, options: AuditFlags): Promise<void> {
     })),
   };
   if (options.output === "json")
-    sayJson(options.sign === true ? await signed(told, options) : told);
-  else tell(report);
+    sayJson(options.sign === true ? await signReport(json, options) : json);
+  else printReport(report);
   const bad = report.samples.filter(({ outcome }) => outcome !== "right");
   if (proof !== undefined)
     throw new CodedError(
       "MISBEHAVIOUR",
-      `${report.mirror} signed a wrong answer, which proves misbehaviour`,
+      `${report.mirror} signed a wrong response, which proves misbehaviour`,
     );
   if (bad.some(({ outcome }) => outcome === "wrong"))
     throw new CodedError("VERIFICATION_FAILED", `${report.mirror} served wrong bytes`);
   if (bad.length > 0 || report.height === undefined)
-    throw new CodedError("INCOMPLETE", `${report.mirror} is incomplete, or did not answer`);
+    throw new CodedError("INCOMPLETE", `${report.mirror} is incomplete, or did not respond`);
 }
 
 /** Returns the report as text, with a signature over its tagged digest. */
-async function signed(report: object, options: AuditFlags): Promise<object> {
+async function signReport(report: object, options: AuditFlags): Promise<object> {
   const { signer } = await keyOf(options, "publisher");
   const text = JSON.stringify(report);
   const signature = signer.sign(signingBytes("audit", taggedDigest("audit", utf8(text))));
   return { report: text, key: signer.publicKey, signature: toHex(signature) };
 }
 
-function tell({ mirror, height, newest, files, samples, problem }: AuditReport): void {
+function printReport({ mirror, height, newest, files, samples, problem }: AuditReport): void {
   const count = (outcome: string): number =>
-    samples.filter((one) => one.outcome === outcome).length;
+    samples.filter((sample) => sample.outcome === outcome).length;
   sayTable(
     ["mirror", "height", "newest", "sampled", "right", "wrong", "missing", "no answer"],
     [
@@ -99,6 +99,6 @@ function tell({ mirror, height, newest, files, samples, problem }: AuditReport):
   for (const { path, outcome, detail, evidence } of samples)
     if (outcome !== "right")
       say(
-        `${pc.red(outcome)} ${path}: ${detail}${evidence === undefined ? "" : ", signed: proven"}`,
+        `${pc.red(outcome)} ${path}: ${detail}${evidence === undefined ? "" : " (signed by the mirror, which proves it)"}`,
       );
 }

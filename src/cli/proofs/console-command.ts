@@ -21,13 +21,15 @@ interface ConsoleFlags extends CommonOptions {
   readonly open: boolean;
 }
 
-/** `smalti console`: the page with which a browser verifies the network, from this installation. */
+/** `smalti console`: serves the web console from this installation. The browser verifies the network itself. */
 export function consoleCommand(program: Command): void {
   withOutput(
     withTrust(
       program
         .command("console")
-        .description("open a page that asks all hosts and verifies their answers in your browser"),
+        .description(
+          "open the web console, which queries all hosts and verifies their responses in the browser",
+        ),
     ),
   )
     .option("--port <port>", "port of the page on this machine (default: a free one)", natural)
@@ -59,10 +61,13 @@ export function consoleCommand(program: Command): void {
 function checkUrl(url: string): void {
   if (!URL.canParse(url)) throw new ConfigError("USAGE", `--from takes URLs, not ${url}`);
   if (new URL(url).username !== "" || "authorization" in loginFor(url))
-    throw new ConfigError("USAGE", "a browser takes no URL with a password: leave it out");
+    throw new ConfigError(
+      "USAGE",
+      "browsers do not accept URLs with a password; remove it from --from",
+    );
 }
 
-/** Opens a page as the desktop does. Where there is none, the printed address is enough. */
+/** Opens a URL in the desktop's browser. Without a desktop, the printed address is enough. */
 function openInBrowser(url: string): void {
   const opener = { darwin: "open", win32: "explorer" }[process.platform as string] ?? "xdg-open";
   spawn(opener, [url], { stdio: "ignore", detached: true })

@@ -22,7 +22,7 @@ interface DurabilityOptions extends CommonOptions {
 
 interface Row extends Copies {
   readonly path: string;
-  /** How many mirrors can be lost, whichever they are, without losing the path. */
+  /** How many arbitrary mirrors can be lost without losing the path. */
   readonly survives: number;
 }
 
@@ -32,13 +32,11 @@ export function durabilityCommand(program: Command): void {
     withTrust(
       program
         .command("durability [tree]")
-        .description(
-          "count the copies of every tree, or of all entries of one, as the writers' audits show",
-        ),
+        .description("count the audited copies of each tree, or of each entry in one tree"),
     ),
   )
-    .option("--copies <n>", "copies wanted; with fewer, the exit code is 7", natural, 3)
-    .option("--mirrors", "also list the mirrors and what the audits showed")
+    .option("--copies <n>", "number of copies required; with fewer, the exit code is 7", natural, 3)
+    .option("--mirrors", "also list the mirrors and their audit results")
     .action(show);
 }
 
@@ -46,12 +44,13 @@ async function show(tree: string | undefined, options: DurabilityOptions): Promi
   if (tree !== undefined) checkTree(tree);
   const { trust, client } = await clientOf(options);
   const { trees } = await client.newestHead();
-  const entries = tree === undefined ? await client.list(trees) : await inTree(client, trees, tree);
+  const entries =
+    tree === undefined ? await client.list(trees) : await listTree(client, trees, tree);
   const report = await askDurability(trust, serversOf(options, trust));
   if (report.reports <= trust.network.faults.f)
     throw new CodedError(
       "NO_QUORUM",
-      `only ${report.reports} of ${report.writers} writers reported their audits, and ${trust.network.faults.f} may lie: that proves nothing; ask more writers with --from`,
+      `only ${report.reports} of ${report.writers} writers reported their audits; at least ${trust.network.faults.f + 1} are needed. List more writers with --from`,
     );
   const rows = entries.map(({ name }): Row => {
     const copies = copiesOf(
@@ -61,40 +60,43 @@ async function show(tree: string | undefined, options: DurabilityOptions): Promi
     const path = tree === undefined ? name : `${tree}/${name}`;
     return { path, ...copies, survives: Math.max(0, copies.newest - 1) };
   });
-  if (options.output === "json") tellJson(report, rows);
-  else tell(report, rows, options);
+  if (options.output === "json") printJsonReport(report, rows);
+  else printReport(report, rows, options);
   if (!report.mirrors.some(({ isHeld }) => isHeld))
     throw new CodedError(
       "INCOMPLETE",
       "no mirror has passed the writers' audits yet, so no copy is known; try again in a minute",
     );
-  const few = rows.filter(({ newest }) => newest < options.copies);
-  if (few.length > 0)
+  const underReplicated = rows.filter(({ newest }) => newest < options.copies);
+  if (underReplicated.length > 0)
     throw new CodedError(
       "INCOMPLETE",
-      `fewer than ${options.copies} mirrors hold ${few
+      `fewer than ${options.copies} mirrors hold ${underReplicated
         .slice(0, 5)
         .map(({ path }) => path)
-        .join(", ")}${few.length > 5 ? ` and ${few.length - 5} more` : ""}`,
+        .join(", ")}${underReplicated.length > 5 ? ` and ${underReplicated.length - 5} more` : ""}`,
     );
 }
 
-async function inTree(
+async function listTree(
   client: Awaited<ReturnType<typeof clientOf>>["client"],
   trees: Parameters<typeof client.list>[0],
   tree: string,
 ): Promise<readonly NamedEntry[]> {
-  const found = (await client.list(trees)).find(({ name }) => name === tree)?.entry;
-  if (found?.kind !== "directory") throw new CodedError("NOT_FOUND", `there is no tree ${tree}`);
-  return client.list(found.root);
+  const entry = (await client.list(trees)).find(({ name }) => name === tree)?.entry;
+  if (entry?.kind !== "directory") throw new CodedError("NOT_FOUND", `there is no tree ${tree}`);
+  return client.list(entry.root);
 }
 
-function tellJson(
+function printJsonReport(
   { network, reports, writers, mirrors }: DurabilityReport,
   rows: readonly Row[],
 ): void {
   sayJson({
-    ...{ network, reports, writers, copies: rows },
+    network,
+    reports,
+    writers,
+    copies: rows,
     mirrors: mirrors.map(({ record, ...audited }) => {
       const { url, key, trees, from, height, labels } = record;
       return { url, key, trees, from, height, labels, ...audited };
@@ -102,15 +104,18 @@ function tellJson(
   });
 }
 
-function tell(
+function printReport(
   { reports, writers, mirrors }: DurabilityReport,
   rows: readonly Row[],
-  { mirrors: isEach }: DurabilityOptions,
+  { mirrors: listsMirrors }: DurabilityOptions,
 ): void {
   sayTable(
     ["path", "copies", "with all history", "operators", "survives the loss of any"],
     rows.map(({ path, newest, past, operators, survives }) => [
-      ...[path, String(newest), String(past), operators === 0 ? "unknown" : String(operators)],
+      path,
+      String(newest),
+      String(past),
+      operators === 0 ? "unknown" : String(operators),
       survives === 0 ? pc.red("none") : `${survives} mirror${survives === 1 ? "" : "s"}`,
     ]),
   );
@@ -120,7 +125,7 @@ function tell(
   );
   const least = Math.min(...rows.map(({ survives }) => survives));
   if (rows.length > 0 && least > 0) say(`everything survives the loss of any ${least} mirrors`);
-  if (isEach === true) tellMirrors(mirrors);
+  if (listsMirrors === true) printMirrors(mirrors);
   else
     for (const { record, vouchers, auditors } of mirrors.filter(({ isHeld }) => !isHeld))
       say(
@@ -128,17 +133,19 @@ function tell(
       );
 }
 
-function tellMirrors(mirrors: readonly AuditedMirror[]): void {
+function printMirrors(mirrors: readonly AuditedMirror[]): void {
   sayTable(
     ["mirror", "holds", "from height", "vouched for by", "last passed"],
     mirrors.map(({ record, vouchers, auditors, rightS }) => [
-      ...[record.url, record.trees.length === 0 ? "everything" : record.trees.join(" ")],
-      ...[String(record.from), `${vouchers} of ${auditors} writers`],
-      rightS === 0 ? "never" : when(rightS),
+      record.url,
+      record.trees.length === 0 ? "everything" : record.trees.join(" "),
+      String(record.from),
+      `${vouchers} of ${auditors} writers`,
+      rightS === 0 ? "never" : timeText(rightS),
     ]),
   );
 }
 
-function when(timeS: number): string {
+function timeText(timeS: number): string {
   return new Date(timeS * 1000).toISOString().slice(0, 19).replace("T", " ");
 }

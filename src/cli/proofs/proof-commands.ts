@@ -22,7 +22,7 @@ import { headFor, natural, type ReadOptions, withReadOptions } from "../trees/re
 export function proofCommands(program: Command): void {
   const proof = program
     .command("proof")
-    .description("proofs of what a path holds, or that it holds nothing; checked offline");
+    .description("create and check offline proofs of a path's content, or of its absence");
   makeCommand(proof);
   showCommand(proof);
   checkCommand(proof);
@@ -38,51 +38,54 @@ function makeCommand(proof: Command): void {
     proof
       .command("make [target]")
       .description(
-        "prove what TREE/PATH holds, or that it holds nothing; with --since, that the log only grew",
+        "prove the content or absence of TREE/PATH; with --since, prove that the transparency log was only appended to",
       ),
   )
     .option("--out <file>", "file to write (default: standard output)")
     .option(
       "--since <leaves>",
-      "prove that the newest log begins with the log of this many leaves",
+      "create a consistency proof from the log of this many leaves to the newest log",
       natural,
     )
     .action(async (target: string | undefined, options: MakeOptions) => {
       const { client } = await clientOf(options);
       if ((target === undefined) === (options.since === undefined))
         throw new ConfigError("USAGE", "proof make takes TREE/PATH, or --since LEAVES");
-      const written =
+      const text =
         target === undefined
           ? await client.consistency(options.since ?? 0)
           : await client.proof(
               target.replace(/^\/+|\/+$/g, ""),
               (await headFor(client, options)).height,
             );
-      if (options.out === undefined) return void process.stdout.write(written);
-      await writeFile(options.out, written);
-      if (options.output === "json") sayJson({ file: options.out, bytes: written.length });
-      else say(`${options.out}: ${bytesText(written.length)}`);
+      if (options.out === undefined) return void process.stdout.write(text);
+      await writeFile(options.out, text);
+      if (options.output === "json") sayJson({ file: options.out, bytes: text.length });
+      else say(`${options.out}: ${bytesText(text.length)}`);
     });
 }
 
 async function readProof(file: string): Promise<string> {
-  const written = proofText(utf8(await readLines(file)));
-  if (!written.ok) throw refusal(file, written.error);
-  return written.value;
+  const text = proofText(utf8(await readLines(file)));
+  if (!text.ok) throw invalidProof(file, text.error);
+  return text.value;
 }
 
-function refusal(file: string, fault: { readonly code: string; readonly detail: string }): Error {
-  return new CodedError(fault.code, `${file} proves nothing: ${fault.detail}`);
+function invalidProof(
+  file: string,
+  fault: { readonly code: string; readonly detail: string },
+): Error {
+  return new CodedError(fault.code, `${file} is not a valid proof: ${fault.detail}`);
 }
 
-const isConsistency = (written: string): boolean => written.startsWith("smalti/consistency@");
+const isConsistency = (text: string): boolean => text.startsWith("smalti/consistency@");
 
 function showCommand(proof: Command): void {
   withOutput(
     proof.command("show <file>").description("print what a proof claims, without verifying it"),
   ).action(async (file: string, options: CommonOptions) => {
-    const written = await readProof(file);
-    const rows = isConsistency(written) ? consistencyRows(file, written) : pathRows(file, written);
+    const text = await readProof(file);
+    const rows = isConsistency(text) ? consistencyRows(file, text) : pathRows(file, text);
     if (options.output === "json") return sayJson(Object.fromEntries(rows));
     sayTable(
       ["claim", ""],
@@ -93,24 +96,24 @@ function showCommand(proof: Command): void {
 
 type Row = readonly [string, string | number];
 
-function pathRows(file: string, written: string): readonly Row[] {
-  const read = readPathProof(written);
-  if (!read.ok) throw refusal(file, read.error);
-  const { path, leafIndex, hashes, nodes, note } = read.value;
+function pathRows(file: string, text: string): readonly Row[] {
+  const parsed = readPathProof(text);
+  if (!parsed.ok) throw invalidProof(file, parsed.error);
+  const { path, leafIndex, hashes, nodes, note } = parsed.value;
   return [
     ["path", path],
     ["leaf of the log", leafIndex],
     ["hashes to the root", hashes.length],
     ["directory nodes", nodes.length],
-    ["bytes", written.length],
+    ["bytes", text.length],
     ...noteRows("checkpoint", note),
   ];
 }
 
-function consistencyRows(file: string, written: string): readonly Row[] {
-  const read = readConsistency(written);
-  if (!read.ok) throw refusal(file, read.error);
-  const { older, newer, hashes } = read.value;
+function consistencyRows(file: string, text: string): readonly Row[] {
+  const parsed = readConsistency(text);
+  if (!parsed.ok) throw invalidProof(file, parsed.error);
+  const { older, newer, hashes } = parsed.value;
   return [...noteRows("older", older), ...noteRows("newer", newer), ["hashes", hashes.length]];
 }
 
@@ -131,25 +134,25 @@ function checkCommand(proof: Command): void {
       proof
         .command("check <file> [content]")
         .description(
-          "check a proof with the genesis alone; with CONTENT, also that this file has the proven bytes",
+          "check a proof offline, with only the genesis; with CONTENT, also check that this local file matches it",
         ),
     ),
   ).action(async (file: string, content: string | undefined, options: CommonOptions) => {
     const trust = await trustOf(options);
-    const written = await readProof(file);
-    if (isConsistency(written)) {
-      const checked = checkConsistency(trust, written);
-      if (!checked.ok) throw refusal(file, checked.error);
+    const text = await readProof(file);
+    if (isConsistency(text)) {
+      const checked = checkConsistency(trust, text);
+      if (!checked.ok) throw invalidProof(file, checked.error);
       const [from, to] = [checked.value.older.checkpoint.size, checked.value.newer.checkpoint.size];
       if (options.output === "json") return sayJson({ ok: true, from, to });
       return say(
         `${pc.green("valid")}: the log of ${to} leaves begins with the log of ${from} leaves`,
       );
     }
-    const proven = checkPathProof(trust, written);
-    if (!proven.ok) throw refusal(file, proven.error);
+    const proven = checkPathProof(trust, text);
+    if (!proven.ok) throw invalidProof(file, proven.error);
     if (content !== undefined) await compareContent(content, proven.value);
-    tell(proven.value, content, options);
+    printProvenPath(proven.value, content, options);
   });
 }
 
@@ -160,7 +163,7 @@ async function compareContent(content: string, { path, entry }: ProvenPath): Pro
       `the proof shows no file at ${path} to compare ${content} with`,
     );
   const hash = createHash("sha256");
-  for await (const piece of createReadStream(content)) hash.update(piece as Buffer);
+  for await (const chunk of createReadStream(content)) hash.update(chunk as Buffer);
   const digest = hash.digest("hex");
   if (digest === entry.digest) return;
   throw new CodedError(
@@ -169,7 +172,7 @@ async function compareContent(content: string, { path, entry }: ProvenPath): Pro
   );
 }
 
-function tell(
+function printProvenPath(
   { path, entry, height, tsMs, signers, leaseS, logSize }: ProvenPath,
   content: string | undefined,
   options: CommonOptions,

@@ -37,50 +37,71 @@ import { type KeyRequest, refuseRepeat, waitingText } from "./new-key.ts";
 import { readOwnedKey } from "./owned-key.ts";
 import { type Found, keyNamed, keysOf, rowsOf } from "./threshold-keys.ts";
 
-/** Keys that the writers hold together. */
+/** `smalti key`: threshold keys, of which each writer holds a share. */
 export function keyCommands(program: Command): void {
   const key = program
     .command("key")
-    .description(
-      "keys that the writers hold together, and nobody alone: for apt, nix, ssh, minisign and others",
-    );
-  withOutput(withTrust(key.command("ls").description("list these keys and what they sign"))).action(
-    listKeys,
-  );
+    .description("manage threshold signing keys for apt, nix, ssh and minisign");
+  withOutput(
+    withTrust(
+      key.command("ls").description("list the threshold keys and the files that they sign"),
+    ),
+  ).action(listKeys);
   withSigners(
     key
       .command("create <name>")
-      .description("have the writers make a key; no machine ever has all of it"),
+      .description(
+        "generate a threshold key among the writers (DKG); no machine ever holds the whole key",
+      ),
   )
     .addOption(absentOption())
     .action(create);
   withSigners(
     key
       .command("import <name> <file>")
-      .description("divide an existing key among the writers, so that nobody needs a new one"),
+      .description(
+        "split an existing private key among the writers, so that its users keep the same public key",
+      ),
   )
     .addOption(absentOption())
-    .action(bring);
+    .action(importKey);
   withSigners(
     key
       .command("sign <name> [patterns...]")
-      .description("have files signed when they are published, such as 'debian/dists/*/Release'"),
+      .description(
+        "sign the files that match these patterns when they are published, such as 'debian/dists/*/Release'",
+      ),
   )
-    .addOption(formOption("form of the signatures (default: by the file's name)"))
-    .option("--days <count>", "let a signature of a Release file count for so many days", natural)
-    .option("--patience <time>", "publish without signatures after this time", secondsFlag)
-    .option("--log", "sign the checkpoints of the log, so that other programs can follow it")
+    .addOption(formatOption("signature format (default: openpgp for Release, nix for *.narinfo)"))
+    .option(
+      "--days <count>",
+      "number of days for which the signature of an apt Release file is valid",
+      natural,
+    )
+    .option(
+      "--patience <time>",
+      "publish an update unsigned if signing takes longer than this",
+      secondsFlag,
+    )
+    .option(
+      "--log",
+      "sign the checkpoints of the transparency log, for external monitors and witnesses",
+    )
     .action(sign);
   withSigners(
-    key.command("unsign <name> [patterns...]").description("end signing what these patterns name"),
+    key
+      .command("unsign <name> [patterns...]")
+      .description("stop signing the files that match these patterns"),
   )
-    .option("--log", "end signing the checkpoints of the log")
+    .option("--log", "stop signing the checkpoints of the transparency log")
     .action(unsign);
   withTrust(
-    key.command("show <name>").description("print the public key, as other programs take it"),
+    key
+      .command("show <name>")
+      .description("print the public key in the format that another program needs"),
   )
     .addOption(
-      new Option("--as <form>", "program that takes it; log: for those that follow the log")
+      new Option("--as <format>", "key format; log is for monitors of the transparency log")
         .choices([...signatureForms, "log"])
         .default("openpgp"),
     )
@@ -90,21 +111,21 @@ export function keyCommands(program: Command): void {
 const absentOption = (): Option =>
   new Option(
     "--allow-absent",
-    "do without writers that are down; until they have shares, one faulty writer can make the key unusable",
+    "proceed without writers that are down; until they have shares, one faulty writer can make the key unusable",
   );
 
 interface NewKeyOptions extends DeciderOptions {
   readonly allowAbsent?: true;
 }
 
-const absentIn = ({ allowAbsent }: NewKeyOptions): { readonly allowsAbsent?: true } =>
+const absentField = ({ allowAbsent }: NewKeyOptions): { readonly allowsAbsent?: true } =>
   allowAbsent ? { allowsAbsent: true } : {};
 
-const formOption = (what: string): Option =>
-  new Option("--as <form>", what).choices([...signatureForms]);
+const formatOption = (description: string): Option =>
+  new Option("--as <format>", description).choices([...signatureForms]);
 
-/** Time to wait until the writers have made a key, until it says for whom, and between two looks, milliseconds. */
-const [timeoutMs, silentMs, pauseMs] = [720_000, 5000, 300];
+/** Timeout of key generation (DKG), delay before the missing writers are named, and poll interval, milliseconds. */
+const [timeoutMs, progressDelayMs, pollMs] = [720_000, 5000, 300];
 
 /** Refuses names that no new key can have. `create --allow-absent` also applies to a key that is not finished yet. */
 async function checkNewName(request: KeyRequest, options: CommonOptions): Promise<void> {
@@ -112,7 +133,7 @@ async function checkNewName(request: KeyRequest, options: CommonOptions): Promis
   if (!isPlainTreeName(name))
     throw new ConfigError(
       "USAGE",
-      `${JSON.stringify(name)} is no name for a key: it has at most 64 letters of A–Z, digits, and . _ + -`,
+      `${JSON.stringify(name)} is not a valid key name: use at most 64 ASCII letters, digits and . _ + -`,
     );
   const trust = await newestTrust(options);
   const known = (await rowsOf(options, trust)).find((row) => row.name === name);
@@ -122,62 +143,72 @@ async function checkNewName(request: KeyRequest, options: CommonOptions): Promis
 async function create(name: string, options: NewKeyOptions): Promise<void> {
   const request = { name, command: "create", allowsAbsent: options.allowAbsent === true } as const;
   await checkNewName(request, options);
-  // Others must sign it first. They can do so much later.
+  // If other administrators must sign first, that may take long, so do not wait.
   if (
     await isDecided(
-      { kind: "joint-key", name, ...absentIn(options) },
+      { kind: "joint-key", name, ...absentField(options) },
       { ...options, output: "table" },
     )
   )
-    await made(request, options);
+    await awaitKey(request, options);
 }
 
-/** Gives the writers a key that somebody has. */
-async function bring(name: string, file: string, options: NewKeyOptions): Promise<void> {
-  const owned = readOwnedKey(await readForeignSecret(file));
-  if (owned.name !== undefined && owned.name !== name)
+/** Imports an existing private key, by dealing shares of it to the writers. */
+async function importKey(name: string, file: string, options: NewKeyOptions): Promise<void> {
+  const privateKey = readOwnedKey(await readForeignSecret(file));
+  if (privateKey.name !== undefined && privateKey.name !== name)
     throw new ConfigError(
       "USAGE",
-      `nix finds this key by its name: smalti key import ${owned.name} ${file}`,
+      `nix identifies this key by its name, so import it under that name: smalti key import ${privateKey.name} ${file}`,
     );
   const request = { name, command: "import", allowsAbsent: options.allowAbsent === true } as const;
   await checkNewName(request, options);
   const trust = await newestTrust(options);
   const policy = await certifiedPolicy(trust, serversOf(options, trust));
-  const other = policy?.publishers.find((one) => one.key === toHex(owned.publicKey));
+  const other = policy?.publishers.find(
+    (publisher) => publisher.key === toHex(privateKey.publicKey),
+  );
   if (other !== undefined)
-    throw new ConfigError("USAGE", `this key has rights already, as ${other.name}`);
+    throw new ConfigError("USAGE", `this key is already a publisher, named ${other.name}`);
   const recipients = await shareRecipients(trust, serversOf(options, trust), "dkg");
   const to = trust.network.configuration;
-  const brought = {
-    createdS: owned.createdS ?? Math.floor(Date.now() / 1000),
-    dealt: dealOwnedKey(name, owned.seed, { to, recipients, random: randomBytes }),
-    ...(owned.number === undefined ? {} : { number: owned.number }),
+  const imported = {
+    createdS: privateKey.createdS ?? Math.floor(Date.now() / 1000),
+    dealt: dealOwnedKey(name, privateKey.seed, { to, recipients, random: randomBytes }),
+    ...(privateKey.number === undefined ? {} : { number: privateKey.number }),
   };
-  const how = { ...options, output: "table" } as const;
-  if (!(await isDecided({ kind: "joint-key", name, brought, ...absentIn(options) }, how)))
-    return note(`keep ${file} until smalti key ls says that the writers have the key`);
-  const publicKey = await made(request, options);
-  if (publicKey !== toHex(owned.publicKey))
-    throw new CodedError("KEY_MALFORMED", `${file} holds another public key than its secret gives`);
-  note(`now destroy ${file} and all copies: whoever has one signs without the writers`);
+  const tableOptions = { ...options, output: "table" } as const;
+  if (
+    !(await isDecided(
+      { kind: "joint-key", name, brought: imported, ...absentField(options) },
+      tableOptions,
+    ))
+  )
+    return note(`keep ${file} until smalti key ls shows the key as ready`);
+  const publicKey = await awaitKey(request, options);
+  if (publicKey !== toHex(privateKey.publicKey))
+    throw new CodedError(
+      "KEY_MALFORMED",
+      `${file} contains a public key that does not match its private key`,
+    );
+  note(`now destroy ${file} and all copies: anyone who has a copy can sign without the writers`);
 }
 
-/** Waits until the writers have a key, and tells which one. */
-async function made(request: KeyRequest, options: DeciderOptions): Promise<PublicKey> {
+/** Waits until the writers have generated or received a key, and prints its public key. */
+async function awaitKey(request: KeyRequest, options: DeciderOptions): Promise<PublicKey> {
   const { name } = request;
   const trust = await newestTrust(options);
   const startedMs = performance.now();
   let missing: readonly string[] = [];
   for (let ms = 0; ms < timeoutMs; ms = performance.now() - startedMs) {
-    const found = (await keysOf(options, trust)).find((one) => one.name === name);
-    if (found === undefined) {
-      if (ms > silentMs && missing.length === 0)
-        missing = await sayMissing(request, options, trust);
-      await sleep(pauseMs);
+    const ready = (await keysOf(options, trust)).find((key) => key.name === name);
+    if (ready === undefined) {
+      if (ms > progressDelayMs && missing.length === 0)
+        missing = await printMissingWriters(request, options, trust);
+      await sleep(pollMs);
       continue;
     }
-    const { publicKey } = found;
+    const { publicKey } = ready;
     if (options.output === "json") sayJson({ name, publicKey });
     else {
       say(`${name}: ${publicKey}`);
@@ -187,12 +218,12 @@ async function made(request: KeyRequest, options: DeciderOptions): Promise<Publi
   }
   throw new CodedError(
     "NO_QUORUM",
-    `the writers have not made the key yet${missing.length === 0 ? "" : `: nothing from ${missing.join(", ")}`}. They go on, see: smalti key ls`,
+    `key generation has not finished yet${missing.length === 0 ? "" : `: waiting for ${missing.join(", ")}`}. It continues in the background; see: smalti key ls`,
   );
 }
 
-/** Says whose word about its share is missing. */
-async function sayMissing(
+/** Prints and returns the writers that have not confirmed their shares. */
+async function printMissingWriters(
   request: KeyRequest,
   options: CommonOptions,
   trust: EpochTrust,
@@ -217,39 +248,43 @@ async function sign(
     ...(options.log === true ? [logRule] : []),
   ];
   if (rules.length === 0)
-    throw new ConfigError("USAGE", "name the files to sign, such as 'debian/dists/*/Release'");
+    throw new ConfigError(
+      "USAGE",
+      "pass a pattern of the files to sign, such as 'debian/dists/*/Release'",
+    );
   const trust = await newestTrust(options);
-  const found = await keyNamed(name, options, trust);
+  const key = await keyNamed(name, options, trust);
   for (const other of await keysOf(options, trust)) {
-    const taken = other.name === name ? [] : other.patterns.filter((one) => isSame(one, rules));
+    const taken =
+      other.name === name ? [] : other.patterns.filter((pattern) => isSame(pattern, rules));
     if (taken.length > 0)
       throw new ConfigError(
         "USAGE",
-        `${other.name} signs ${taken.map(patternText).join(", ")} already, and a file gets one signature of each form; end that with: smalti key unsign ${other.name} PATTERN`,
+        `${other.name} already signs ${taken.map(patternText).join(", ")}, and a file gets one signature per format; remove that rule with: smalti key unsign ${other.name} PATTERN`,
       );
   }
-  const kept = found.patterns.filter((pattern) => !isSame(pattern, rules) && pattern !== noRule);
+  const kept = key.patterns.filter((pattern) => !isSame(pattern, rules) && pattern !== noRule);
   if (kept.length + rules.length > limits.grantsMax)
     throw new ConfigError(
       "USAGE",
-      `a key takes ${limits.grantsMax} patterns; let * and ** stand for names, or make another key`,
+      `a key can have at most ${limits.grantsMax} patterns; combine them with * and **, or create another key`,
     );
-  await decideRules(found, [...kept, ...rules], options);
+  await proposeRules(key, [...kept, ...rules], options);
   await noteNewTrees(rules, options);
 }
 
-/** Says which trees of these rules do not exist: the name may be a typing error. */
+/** Prints the trees of these rules that do not exist, since the name may be a typo. */
 async function noteNewTrees(rules: readonly string[], options: CommonOptions): Promise<void> {
   const { client } = await clientOf(options);
   const trees = await client
     .newestHead()
     .then((head) => client.list(head.trees))
-    // Nothing is published yet, or the servers do not answer now.
+    // Nothing is published yet, or no server responds.
     .catch(() => undefined);
-  const wanted = new Set(rules.flatMap((rule) => readRule(rule)?.tree ?? []));
-  for (const tree of wanted)
+  const ruleTrees = new Set(rules.flatMap((rule) => readRule(rule)?.tree ?? []));
+  for (const tree of ruleTrees)
     if (trees?.every(({ name }) => name !== tree) === true && !tree.includes("*"))
-      note(`there is no tree ${tree} yet; its files are signed once somebody publishes them`);
+      note(`there is no tree ${tree} yet; its files will be signed when they are published`);
 }
 
 async function unsign(
@@ -258,24 +293,24 @@ async function unsign(
   options: DeciderOptions & { readonly log?: true },
 ): Promise<void> {
   const trust = await newestTrust(options);
-  const found = await keyNamed(name, options, trust);
-  const left = found.patterns.filter((pattern) => {
+  const key = await keyNamed(name, options, trust);
+  const remaining = key.patterns.filter((pattern) => {
     const files = filesOf(pattern);
     return files === undefined
       ? !(pattern === logRule && options.log === true)
       : !patterns.includes(files);
   });
-  const known = found.patterns.flatMap((pattern) => filesOf(pattern) ?? []);
+  const known = key.patterns.flatMap((pattern) => filesOf(pattern) ?? []);
   const unknown = patterns.filter((pattern) => !known.includes(pattern));
-  if (unknown.length > 0 || left.length === found.patterns.length)
+  if (unknown.length > 0 || remaining.length === key.patterns.length)
     throw new CodedError(
       "NOT_FOUND",
       `${name} does not sign ${unknown.join(", ") || "the log"}; see: smalti key ls`,
     );
-  await decideRules(found, left.length === 0 ? [noRule] : left, options);
+  await proposeRules(key, remaining.length === 0 ? [noRule] : remaining, options);
 }
 
-function decideRules(
+function proposeRules(
   { name, publicKey }: Found,
   trees: readonly string[],
   options: DeciderOptions,

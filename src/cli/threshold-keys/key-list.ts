@@ -13,57 +13,57 @@ import { newestTrust } from "../members/change.ts";
 import { patternJson, patternText } from "./key-rules.ts";
 import { keysOf, rowsOf } from "./threshold-keys.ts";
 
-/** The states of a key that is made, the worst first. */
+/** The problem states of a generated key and their labels, worst first. */
 const states = [
   ["lost", "lost"],
   ["exposed", "may be exposed"],
-  ["not-received", "is being handed to the present writers"],
+  ["not-received", "resharing to the current writers"],
 ] as const;
 
-function stateOf(findings: readonly Pick<Finding, "kind">[]): string {
-  const found = states.find(([state]) => findings.some(({ kind }) => kind === state));
-  return found?.[1] ?? "ready";
+function stateText(findings: readonly Pick<Finding, "kind">[]): string {
+  const worst = states.find(([state]) => findings.some(({ kind }) => kind === state));
+  return worst?.[1] ?? "ready";
 }
 
 /** `smalti key ls`. Also names the embargoes that a complaint about a key may have exposed. */
 export async function listKeys(options: CommonOptions): Promise<void> {
   const trust = await newestTrust(options);
   const sources = { network: trust.network, servers: serversOf(options, trust) };
-  const found = await keysOf(options, trust);
+  const keys = await keysOf(options, trust);
   const rows = await rowsOf(options, trust);
-  const findings = [...(await keyFindings(sources)), ...(await lostInSplit(found, sources))];
+  const findings = [...(await keyFindings(sources)), ...(await lostInSplit(keys, sources))];
   const embargoes = (await embargoFindings(sources)).filter(({ kind }) => kind === "exposed");
-  const problemsOf = (name: string): readonly Omit<Finding, "subject">[] =>
+  const problemsFor = (name: string): readonly Omit<Finding, "subject">[] =>
     findings.flatMap(({ subject, ...finding }) => (subject === name ? [finding] : []));
-  const made = found.map(({ name, publicKey, patterns }) => {
+  const generated = keys.map(({ name, publicKey, patterns }) => {
     const epoch = rows.find((row) => row.publicKey === publicKey)?.epoch;
     const signs = patterns.filter((pattern) => pattern !== noRule);
-    return { name, publicKey, signs, epoch, problems: problemsOf(name) };
+    return { name, publicKey, signs, epoch, problems: problemsFor(name) };
   });
-  const coming = rows.filter(({ publicKey }) => publicKey === undefined);
+  const pending = rows.filter(({ publicKey }) => publicKey === undefined);
   if (options.output === "json")
     return sayJson([
-      ...made.map((key) => ({ ...key, signs: key.signs.map(patternJson) })),
-      ...coming.map((key) => ({ ...key, problems: problemsOf(key.name) })),
+      ...generated.map((key) => ({ ...key, signs: key.signs.map(patternJson) })),
+      ...pending.map((key) => ({ ...key, problems: problemsFor(key.name) })),
     ]);
   const table = [
-    ...made.flatMap(({ name, publicKey, signs, epoch, problems }) => {
+    ...generated.flatMap(({ name, publicKey, signs, epoch, problems }) => {
       const [first = "", ...others] = signs.map(patternText);
       const isReceived = epoch === trust.network.epoch;
-      const state = stateOf(isReceived ? problems : [...problems, { kind: "not-received" }]);
+      const state = stateText(isReceived ? problems : [...problems, { kind: "not-received" }]);
       return [[name, first, state, publicKey], ...others.map((text) => ["", text, "", ""])];
     }),
-    ...coming.map(({ name, waitsFor = [] }) => {
-      const waits = waitsFor.length === 0 ? "" : `, waits for ${waitsFor.join(", ")}`;
-      return [name, "", `is being made${waits}`, ""];
+    ...pending.map(({ name, waitsFor = [] }) => {
+      const waits = waitsFor.length === 0 ? "" : `, waiting for ${waitsFor.join(", ")}`;
+      return [name, "", `generating${waits}`, ""];
     }),
   ];
   if (table.length > 0) sayTable(["name", "signs", "state", "public key"], table);
-  else say("the writers hold no key together; make one with: smalti key create NAME");
+  else say("there are no threshold keys; create one with: smalti key create NAME");
   for (const { why, next } of [...findings, ...embargoes]) say(`\n${why}\n  ${next}`);
 }
 
-/** Keys that the policy still names, although the writers forgot them when the network split. */
+/** Finds keys that the policy still lists, although the writers discarded their shares when the network split. */
 async function lostInSplit(
   keys: Awaited<ReturnType<typeof keysOf>>,
   sources: Sources,
@@ -75,7 +75,7 @@ async function lostInSplit(
     .map(({ name, publicKey }) => ({
       subject: name,
       kind: "lost",
-      why: `key ${name} was lost when the network split, and updates appear without its signatures`,
+      why: `key ${name} was lost when the network split, and updates are published without its signatures`,
       next: keyCure(name, publicKey),
     }));
 }

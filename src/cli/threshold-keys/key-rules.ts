@@ -9,24 +9,24 @@ import {
   writeRule,
 } from "../../core/mirror/index.ts";
 
-/** What `smalti key sign` says about the signatures. */
+/** The options of `smalti key sign` that become part of a signing rule. */
 export interface Terms {
   readonly as?: SignatureForm;
   readonly days?: number;
   readonly patience?: number;
 }
 
-/** The patterns of a key as people write them. */
+/** Formats a stored signing rule for display. */
 export function patternText(pattern: string): string {
   if (pattern === logRule) return "the log";
   const rule = readRule(pattern);
   if (rule === undefined) return "";
   const days = rule.days === undefined ? "" : `, for ${rule.days} days`;
-  const patience = rule.patienceS === undefined ? "" : `, waits ${rule.patienceS} s`;
-  return `${rule.tree}/${rule.path.join("/")} (${rule.form}${days}${patience})`;
+  const timeout = rule.patienceS === undefined ? "" : `, timeout ${rule.patienceS} s`;
+  return `${rule.tree}/${rule.path.join("/")} (${rule.form}${days}${timeout})`;
 }
 
-/** The same for programs. */
+/** Formats a stored signing rule for JSON output. */
 export function patternJson(pattern: string): object {
   const rule = readRule(pattern);
   if (rule === undefined) return { log: true };
@@ -34,18 +34,18 @@ export function patternJson(pattern: string): object {
   return { as: form, files: `${tree}/${path.join("/")}`, days, patienceS };
 }
 
-/** The form that programs expect beside a file of this name. */
-function formFor(pattern: string): SignatureForm {
+/** The signature format that programs expect for a file of this name. */
+function defaultFormat(pattern: string): SignatureForm {
   if (/(^|\/)Release$/.test(pattern)) return "openpgp";
   if (pattern.endsWith(".narinfo")) return "nix";
   throw new ConfigError(
     "USAGE",
-    `say which program will check the signature of ${pattern}: --as ${signatureForms.join(", ")}`,
+    `cannot infer the signature format for ${pattern}; choose one with --as ${signatureForms.join(", ")}`,
   );
 }
 
-/** Time after which an update that waits expires, seconds. */
-const updateS = 86_400;
+/** Time after which a pending update expires, seconds. */
+const updateExpiryS = 86_400;
 
 function checkTerms(
   form: SignatureForm,
@@ -62,45 +62,54 @@ function checkTerms(
   },
 ): void {
   if (days !== undefined && !(form === "openpgp" && path.at(-1) === "Release"))
-    throw new ConfigError("USAGE", "--days counts for Release files of apt only");
+    throw new ConfigError("USAGE", "--days applies only to apt Release files");
   if (days !== undefined && (days < 2 || days > 999))
-    throw new ConfigError("USAGE", "--days takes 2 to 999: the writers sign again once a day");
-  if (patience !== undefined && !(patience >= 1 && patience < updateS))
-    throw new ConfigError("USAGE", "--patience takes 1s to 23h: no update waits for a day");
+    throw new ConfigError(
+      "USAGE",
+      "--days takes 2 to 999: the writers renew signatures once a day",
+    );
+  if (patience !== undefined && !(patience >= 1 && patience < updateExpiryS))
+    throw new ConfigError(
+      "USAGE",
+      "--patience takes 1s to 23h: a pending update expires after a day",
+    );
   if (form === "note" && name.includes("+"))
-    throw new ConfigError("USAGE", `signed notes allow no + in the name of a key, as ${name} has`);
+    throw new ConfigError(
+      "USAGE",
+      `the key name ${name} contains +, which signed notes do not allow`,
+    );
 }
 
-/** Makes a rule from a pattern as people write it. */
+/** Builds a stored signing rule from a pattern on the command line. Throws USAGE. */
 export function ruleOf(name: string, pattern: string, { as, days, patience }: Terms): string {
   const [tree = "", ...path] = pattern.split("/");
-  const form = as ?? formFor(pattern);
+  const form = as ?? defaultFormat(pattern);
   checkTerms(form, { name, path, days, patience });
   if (/[?[\]{},]/.test(pattern) || path.includes("..") || path.includes("."))
     throw new ConfigError(
       "USAGE",
-      `${JSON.stringify(pattern)} names no files: only * and ** stand for other letters; write several patterns with blanks between them`,
+      `${JSON.stringify(pattern)} is not a valid pattern: the only wildcards are * and **; separate several patterns with spaces`,
     );
   const rule = writeRule({ form, tree, path, days, patienceS: patience });
   if (Buffer.byteLength(rule) > limits.grantBytesMax)
     throw new ConfigError(
       "USAGE",
-      `${JSON.stringify(pattern)} is too long: a rule has at most ${limits.grantBytesMax} bytes; let * or ** stand for a part of it`,
+      `${JSON.stringify(pattern)} is too long: a rule has at most ${limits.grantBytesMax} bytes; shorten it with * or **`,
     );
   if (readRule(rule) !== undefined) return rule;
   throw new ConfigError(
     "USAGE",
-    `${JSON.stringify(pattern)} names no files: write TREE/PATH, where * stands for any letters of a name, and ** for any directories`,
+    `${JSON.stringify(pattern)} is not a valid pattern: write TREE/PATH, where * matches any part of a name, and ** any directories`,
   );
 }
 
-/** Whether a rule for the same files and the same form is among these. */
+/** Whether one of `rules` covers the same files in the same format as `pattern`. */
 export function isSame(pattern: string, rules: readonly string[]): boolean {
   const withoutTerms = (text: string): string => text.replace(/^(sign:\w*)[^:]*/, "$1");
   return pattern !== noRule && rules.some((rule) => withoutTerms(rule) === withoutTerms(pattern));
 }
 
-/** The files that a pattern names, as people write them. */
+/** The file pattern of a stored signing rule, as written on the command line. */
 export function filesOf(pattern: string): string | undefined {
   const rule = readRule(pattern);
   return rule && `${rule.tree}/${rule.path.join("/")}`;

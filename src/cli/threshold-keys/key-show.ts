@@ -13,8 +13,8 @@ import { note } from "../lib/output.ts";
 import { newestTrust } from "../members/change.ts";
 import { keyNamed, rowsOf } from "./threshold-keys.ts";
 
-/** What to do with the public key, for each program. */
-const installs: Readonly<Record<SignatureForm | "log", (name: string) => string>> = {
+/** How to install the public key, for each format. */
+const installHints: Readonly<Record<SignatureForm | "log", (name: string) => string>> = {
   openpgp: (name) =>
     `save it as /etc/apt/keyrings/${name}.asc, and name that file in the source: Signed-By: /etc/apt/keyrings/${name}.asc`,
   ssh: (name) =>
@@ -27,7 +27,7 @@ const installs: Readonly<Record<SignatureForm | "log", (name: string) => string>
   log: () => "give it to the monitor or witness, with a writer's address and /.smalti/log",
 };
 
-/** `smalti key show`: prints a public key as other programs take it, and says how to install it. */
+/** `smalti key show`: prints a public key in another program's format, and how to install it. */
 export async function showKey(
   name: string,
   options: CommonOptions & { readonly as: SignatureForm | "log" },
@@ -37,55 +37,66 @@ export async function showKey(
   if (options.as === "log" && !patterns.includes(logRule))
     throw new CodedError(
       "NOT_FOUND",
-      `${name} does not sign the log yet; have it do so: smalti key sign ${name} --log`,
+      `${name} does not sign the transparency log yet; enable that with: smalti key sign ${name} --log`,
     );
   if (options.as === "note" && name.includes("+"))
-    throw new CodedError("USAGE", `signed notes allow no + in the name of a key, as ${name} has`);
+    throw new CodedError(
+      "USAGE",
+      `the key name ${name} contains +, which signed notes do not allow`,
+    );
   const publicKey = fromHex(key);
-  process.stdout.write(await textOf({ name, publicKey, key }, options, trust));
-  note(installs[options.as](name));
+  process.stdout.write(await formatPublicKey({ name, publicKey, key }, options, trust));
+  note(installHints[options.as](name));
 }
 
-async function textOf(
+async function formatPublicKey(
   { name, publicKey, key }: { readonly name: string; publicKey: Uint8Array; key: PublicKey },
   options: CommonOptions & { readonly as: SignatureForm | "log" },
   trust: EpochTrust,
 ): Promise<string> {
   if (options.as === "log") return keyTexts.note({ name: trust.network.origin, publicKey });
   if (options.as === "openpgp") {
-    const { createdS, certificate } = await certified(key, options, trust);
-    const of = { name, publicKey, createdS };
-    note(`fingerprint: ${toHex(fingerprintOf(of)).toUpperCase()}`);
-    return openpgpKey(of, certificate);
+    const { createdS, certificate } = await fetchSelfSignature(key, options, trust);
+    const identity = { name, publicKey, createdS };
+    note(`fingerprint: ${toHex(fingerprintOf(identity)).toUpperCase()}`);
+    return openpgpKey(identity, certificate);
   }
-  const number = fromBase64(await numberOf(key, options, trust));
-  const isKnown = number?.length === 8;
-  return keyTexts[options.as]({ name, publicKey, ...(isKnown ? { number } : {}) });
+  const keyId = fromBase64(await fetchKeyId(key, options, trust));
+  const isKnown = keyId?.length === 8;
+  return keyTexts[options.as]({ name, publicKey, ...(isKnown ? { number: keyId } : {}) });
 }
 
-/** The number by which minisign and signify find an imported key. Nothing proves it, so more servers than may lie say it. */
-async function numberOf(
+/**
+ * Fetches the key id by which minisign and signify find an imported key. It has no proof, so `f + 1` servers must agree
+ * on it.
+ */
+async function fetchKeyId(
   key: PublicKey,
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<string> {
-  const said = await mostOf(serversOf(options, trust), async (server) => {
+  const responses = await mostOf(serversOf(options, trust), async (server) => {
     const rows = await rowsOf({ ...options, from: [server] }, trust);
     return rows.find((row) => row.publicKey === key)?.number ?? "";
   });
-  const enough = Math.min(trust.network.faults.f + 1, said.length);
-  const agreed = said.find((one) => said.filter((other) => other === one).length >= enough);
+  const enough = Math.min(trust.network.faults.f + 1, responses.length);
+  const agreed = responses.find(
+    (response) => responses.filter((other) => other === response).length >= enough,
+  );
   if (agreed !== undefined) return agreed;
-  throw new CodedError("NO_QUORUM", "the servers name different keys; ask others: --from URL…");
+  throw new CodedError(
+    "NO_QUORUM",
+    "the servers disagree about this key's id; try other servers with --from",
+  );
 }
 
-/** The key's signature under its name. The key itself proves it, so any server can supply it. */
-async function certified(
+/** Fetches the key's OpenPGP self-signature. The key itself verifies it, so any server can supply it. */
+async function fetchSelfSignature(
   key: PublicKey,
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<{ readonly createdS: number; readonly certificate: Uint8Array }> {
-  const { answer } = await askAny(serversOf(options, trust), async (server) => {
+  const { answer: response } = await askAny(serversOf(options, trust), async (server) => {
     const rows = await rowsOf({ ...options, from: [server] }, trust);
     const {
       name = "",
@@ -100,8 +111,8 @@ async function certified(
       server,
       200,
       "NOT_FOUND",
-      "the writers have not signed the key's name yet",
+      "the writers have not created the key's self-signature yet",
     );
   });
-  return answer;
+  return response;
 }

@@ -1,6 +1,6 @@
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 
-/** A command that begins a threshold key. Hosts accept it again only as `create` with `--allow-absent`. */
+/** A request for a new threshold key. Hosts accept a repeated request only as `create` with `--allow-absent`. */
 export interface KeyRequest {
   readonly name: string;
   readonly command: "create" | "import";
@@ -12,8 +12,7 @@ export function refuseRepeat(
   { name, command, allowsAbsent }: KeyRequest,
   isFinished: boolean,
 ): void {
-  if (isFinished)
-    throw new ConfigError("USAGE", `there is a key ${name} already; see: smalti key ls`);
+  if (isFinished) throw new ConfigError("USAGE", `key ${name} already exists; see: smalti key ls`);
   if (command === "create" && allowsAbsent) return;
   const advice =
     command === "create"
@@ -21,16 +20,16 @@ export function refuseRepeat(
       : "";
   throw new ConfigError(
     "USAGE",
-    `the writers are still making key ${name}; see: smalti key ls${advice}`,
+    `the writers are still generating key ${name}; see: smalti key ls${advice}`,
   );
 }
 
-/** Tells the user whose confirmations a request waits for, and what to do. */
+/** Formats the progress message that names the writers whose confirmations are missing, and what to do. */
 export function waitingText(
   { command, allowsAbsent }: KeyRequest,
   writers: readonly string[],
 ): string {
   const advice =
     command === "create" && !allowsAbsent ? ", or run this command again with --allow-absent" : "";
-  return `waiting for ${writers.join(", ")} to confirm their shares: start or replace them${advice}. The writers go on if you end this command`;
+  return `waiting for ${writers.join(", ")} to confirm their shares: start or replace them${advice}. Key generation continues if you interrupt this command`;
 }

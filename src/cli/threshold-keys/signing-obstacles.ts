@@ -22,7 +22,7 @@ export async function certifiedRules(
   return signingRules((await certifiedPolicy(trust, servers)) ?? { publishers: [] });
 }
 
-/** The keys of these rules that are lost, or that the present writers have not received. */
+/** The keys of these rules that are lost, or that the current writers have no shares of. */
 export async function unusableKeys(
   rules: readonly KeyRule[],
   { network }: EpochTrust,
@@ -46,8 +46,8 @@ interface Release {
 }
 
 /**
- * Warns if the writers will not be able to sign an embargoed release: they see its files only when the embargo ends. It
- * is no error, because administrators can still change the rule or replace the key.
+ * Warns if the writers will not be able to sign an embargoed release: they see its files only when the embargo ends.
+ * This is not an error, because administrators can still change the rule or replace the key.
  */
 export async function warnIfUnsignable({ trust, writers, plan, local }: Release): Promise<void> {
   const all = await certifiedRules(trust, writers).catch((error: unknown) => {
@@ -59,8 +59,8 @@ export async function warnIfUnsignable({ trust, writers, plan, local }: Release)
   );
   if (rules.length === 0) return;
   const outcome = rules.every(({ rule }) => rule.patienceS !== undefined)
-    ? "will appear late and unsigned"
-    : "will not appear at its time";
+    ? "will be published late and unsigned"
+    : "will not be published on time";
   for (const { why, next } of await unusableKeys(rules, trust, writers))
     note(`smalti: warning: this release ${outcome}: ${why}\n  ${next}`);
   const files = new Map(
@@ -71,6 +71,6 @@ export async function warnIfUnsignable({ trust, writers, plan, local }: Release)
   const why = await whyUnsignable(plan.changes, rules, files);
   if (why !== undefined)
     note(
-      `smalti: warning: this release ${outcome}: ${why}\n  withdraw it (smalti embargo withdraw ID) and publish corrected files, or have an administrator end the rule before then: smalti key unsign ${rules[0]?.name} PATTERN`,
+      `smalti: warning: this release ${outcome}: ${why}\n  withdraw it (smalti embargo withdraw ID) and publish corrected files, or have an administrator remove the rule before then: smalti key unsign ${rules[0]?.name} PATTERN`,
     );
 }

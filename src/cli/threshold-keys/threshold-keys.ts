@@ -5,14 +5,14 @@ import { CodedError, isPublicKey, type PublicKey } from "../../core/base/index.t
 import { noRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, serversOf } from "../lib/context.ts";
 
-/** A joint key as the certified policy and the servers name it. */
+/** A threshold key as the certified policy lists it. */
 export interface Found {
   readonly name: string;
   readonly publicKey: PublicKey;
   readonly patterns: readonly string[];
 }
 
-/** The joint keys that the certified policy names. */
+/** Fetches the threshold keys in the certified policy. */
 export async function keysOf(options: CommonOptions, trust: EpochTrust): Promise<readonly Found[]> {
   const policy = await certifiedPolicy(trust, serversOf(options, trust));
   return (policy?.publishers ?? [])
@@ -20,22 +20,27 @@ export async function keysOf(options: CommonOptions, trust: EpochTrust): Promise
     .map(({ key, name, trees }) => ({ name, publicKey: key, patterns: trees }));
 }
 
-/** The joint key of this name. Throws NOT_FOUND. */
+/** Fetches the threshold key with this name. Throws NOT_FOUND. */
 export async function keyNamed(
   name: string,
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<Found> {
   const keys = await keysOf(options, trust);
-  const found = keys.find((one) => one.name === name);
-  if (found !== undefined) return found;
+  const match = keys.find((key) => key.name === name);
+  if (match !== undefined) return match;
   if ((await rowsOf(options, trust)).some((row) => row.name === name))
-    throw new CodedError("NOT_FOUND", `the writers are still making ${name}; see: smalti key ls`);
+    throw new CodedError(
+      "NOT_FOUND",
+      `the writers are still generating key ${name}; see: smalti key ls`,
+    );
   const known =
-    keys.length === 0 ? "there is none" : `there are ${keys.map((one) => one.name).join(", ")}`;
+    keys.length === 0
+      ? "there are none"
+      : `existing keys: ${keys.map((key) => key.name).join(", ")}`;
   throw new CodedError(
     "NOT_FOUND",
-    `the writers hold no key ${name} (${known}); make it with: smalti key create ${name}`,
+    `there is no threshold key ${name} (${known}); create it with: smalti key create ${name}`,
   );
 }
 
@@ -56,13 +61,13 @@ const rowsSchema = v.object({
 
 type Row = v.InferOutput<typeof rowsSchema>["keys"][number];
 
-/** What a server says about joint keys. Nothing of it is verified. */
+/** Fetches one server's list of threshold keys. It is not verified. */
 export async function rowsOf(options: CommonOptions, trust: EpochTrust): Promise<readonly Row[]> {
-  const { answer } = await askAny(serversOf(options, trust), async (server, signal) => {
+  const { answer: response } = await askAny(serversOf(options, trust), async (server, signal) => {
     const json = await askJson<unknown>(`${server}/.smalti/v1/joint-keys`, { signal });
-    const read = v.safeParse(rowsSchema, json);
-    if (read.success) return read.output.keys;
-    throw new ServerError(server, 200, "MALFORMED", "the answer is not a list of keys");
+    const parsed = v.safeParse(rowsSchema, json);
+    if (parsed.success) return parsed.output.keys;
+    throw new ServerError(server, 200, "MALFORMED", "the response is not a list of keys");
   });
-  return answer;
+  return response;
 }

@@ -8,9 +8,9 @@ interface VerbModule {
 }
 
 /**
- * Scripts that ask `smalti completion SHELL -- WORDS` what can come next. Where it knows nothing, the shell completes
- * names of files. Typed words are passed on as they are, and never evaluated: they may contain `$(…)` or `> file`. A
- * line that begins with a colon is for the scripts of @bomb.sh/tab.
+ * Shell scripts that call `smalti completion SHELL -- WORDS` for the candidates. If there are none, the shell completes
+ * file names. Typed words are passed on as they are, and never evaluated: they may contain `$(…)` or `> file`. A line
+ * that starts with a colon is a directive for the scripts of @bomb.sh/tab, and is ignored.
  */
 const scripts = {
   bash: `_smalti() {
@@ -43,38 +43,43 @@ end
 complete -c smalti -f -a '(__smalti_complete)'`,
 } as const;
 
-const own = "completion";
+const ownName = "completion";
 
-/** Defines the verbs that `words` can mean. A single unfinished word can mean all that begin with it. */
+/**
+ * Defines the commands that `words` can refer to. A single unfinished word refers to all commands that start with it.
+ */
 async function define(
   program: Command,
   modules: readonly VerbModule[],
   { words, isDescribed }: { readonly words: readonly string[]; readonly isDescribed: boolean },
 ): Promise<void> {
   const [word = "", ...more] = words;
-  const isMeant = (verb: string): boolean =>
-    more.length > 0 ? verb === word : verb.startsWith(word);
+  const matches = (name: string): boolean =>
+    more.length > 0 ? name === word : name.startsWith(word);
   for (const { verbs, load } of modules) {
-    if (verbs.includes(own) || !verbs.some(isMeant)) continue;
+    if (verbs.includes(ownName) || !verbs.some(matches)) continue;
     // Loading all modules takes longer than everything else.
     if (more.length > 0 || isDescribed) (await load())(program);
-    else for (const verb of verbs) program.command(verb);
+    else for (const name of verbs) program.command(name);
   }
 }
 
-/** `smalti completion`, which completes the verbs of all modules. */
+/** `smalti completion`, which completes the commands of all modules. */
 export function completionCommand(modules: readonly VerbModule[]): (program: Command) => void {
   return (program) => {
     program
-      .command(own)
-      .description("print the script with which a shell completes commands and options")
+      .command(ownName)
+      .description("print a shell completion script for bash, zsh or fish")
       .addArgument(new Argument("<shell>", "the shell").choices(Object.keys(scripts)))
-      .argument("[words...]", "words after smalti: print what the last one can become instead")
+      .argument(
+        "[words...]",
+        "used by the script: print the completions of the last of these words",
+      )
       .action(async (shell: keyof typeof scripts, words: readonly string[]) => {
         if (words.length === 0) return say(scripts[shell]);
         await define(program, modules, { words, isDescribed: shell !== "bash" });
         const completion = complete(program);
-        // The library adds a verb of its own, which this one replaces.
+        // The library adds a command of its own, which this one replaces.
         completion.commands.delete("complete");
         completion.parse([...words]);
       });

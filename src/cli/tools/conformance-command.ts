@@ -5,18 +5,18 @@ import { pc } from "../lib/colours.ts";
 import { type CommonOptions, withOutput } from "../lib/context.ts";
 import { note, say, sayJson, sayTable } from "../lib/output.ts";
 
-const duties = { get: "print the file", absent: "say that nothing is there", refuse: "refuse" };
+const expectations = { get: "print the file", absent: "report it as absent", refuse: "refuse" };
 
-/** `smalti conformance`: tests another client against servers that lie. */
+/** `smalti conformance`: tests another client implementation against dishonest servers. */
 export function conformanceCommand(program: Command): void {
   withOutput(
     program
       .command("conformance <command...>")
       .description(
-        "test whether a client, in any language, takes what is right and nothing else; write -- before a command with options",
+        "test a third-party client against dishonest servers; put -- before a command that has options",
       ),
   )
-    .option("--only <text>", "only cases whose name contains this text")
+    .option("--only <text>", "run only the cases whose name contains this text")
     .action(async (command: readonly string[], options: CommonOptions & { only?: string }) => {
       const { only = "" } = options;
       const isJson = options.output === "json";
@@ -27,9 +27,9 @@ export function conformanceCommand(program: Command): void {
         },
       });
       if (findings.length === 0)
-        throw new CodedError("USAGE", `no case has a name with ${JSON.stringify(only)}`);
+        throw new CodedError("USAGE", `no case has a name that contains ${JSON.stringify(only)}`);
       if (isJson) sayJson({ ok: findings.every(({ fault }) => fault === undefined), findings });
-      else sayTable(["about", "case", "it must", ""], findings.map(rowOf));
+      else sayTable(["about", "case", "it must", ""], findings.map(toRow));
       const wrong = findings.filter(({ fault }) => fault !== undefined).length;
       if (wrong > 0)
         throw new CodedError(
@@ -40,6 +40,11 @@ export function conformanceCommand(program: Command): void {
     });
 }
 
-function rowOf({ about, name, must, fault }: Finding): readonly string[] {
-  return [about, name, duties[must], fault === undefined ? pc.green("right") : pc.red("wrong")];
+function toRow({ about, name, must, fault }: Finding): readonly string[] {
+  return [
+    about,
+    name,
+    expectations[must],
+    fault === undefined ? pc.green("right") : pc.red("wrong"),
+  ];
 }

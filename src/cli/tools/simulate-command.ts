@@ -45,36 +45,41 @@ interface Options {
   readonly output: string;
 }
 
-/** Options that a world of epochs does not take: its seed draws these. */
-const drawnByItself = [
-  ...["writers", "readers", "adversary", "cheats"],
-  ...["fault", "off", "storm", "timeline", "scenario"],
+/** Options that conflict with `--epochs`, where the seed determines these values. */
+const seededOptions = [
+  "writers",
+  "readers",
+  "adversary",
+  "cheats",
+  "fault",
+  "off",
+  "storm",
+  "timeline",
+  "scenario",
 ];
 
 const epochsOption = new Option(
   "--epochs",
-  "a world in which members, keys and rules change, and committees are lost",
-).conflicts(drawnByItself);
+  "simulate reconfiguration: members, keys and rules change, and committees are lost",
+).conflicts(seededOptions);
 
 const registersOption = new Option(
   "--registers",
-  "a world of registers: clients, writers that lie, and committees that follow one another",
-).conflicts([...drawnByItself, "epochs", "consensus"]);
+  "simulate registers, with clients, Byzantine writers and changing committees",
+).conflicts([...seededOptions, "epochs", "consensus"]);
 
-/** `smalti simulate`: runs one seed of the simulated world and tells what happened. */
+/** `smalti simulate`: runs the deterministic simulation for one seed, and prints what happened. */
 export function simulateCommand(program: Command): void {
   program
     .command("simulate")
-    .description(
-      "run one seed of the simulated world: unmodified hosts, virtual time, faults and cheaters",
-    )
+    .description("run a deterministic simulation of a network with faults and Byzantine hosts")
     .option("--seed <S>", "seed that determines the execution", natural, 1)
     .addOption(epochsOption)
     .addOption(registersOption)
     .addOption(
       new Option(
         "--consensus <name>",
-        "consensus algorithm (default: dag; with --epochs: drawn)",
+        "consensus algorithm (default: dag; with --epochs: chosen by the seed)",
       ).choices(consensusNames),
     )
     .addOption(
@@ -83,48 +88,48 @@ export function simulateCommand(program: Command): void {
         "flp: an adversary that only delays messages prevents every decision",
       )
         .choices(["flp"])
-        .conflicts(drawnByItself.filter((name) => name !== "scenario" && name !== "timeline")),
+        .conflicts(seededOptions.filter((name) => name !== "scenario" && name !== "timeline")),
     )
     .option(
       "--writers <N>",
-      `number of writers: ${committeeSizes.join(", ")} (default: drawn)`,
-      writersOf,
+      `number of writers: ${committeeSizes.join(", ")} (default: chosen by the seed)`,
+      writersFlag,
     )
-    .option("--readers <N>", "number of readers (default: drawn)", natural)
+    .option("--readers <N>", "number of readers (default: chosen by the seed)", natural)
     .option(
       "--adversary <X>",
-      `make one writer cheat: ${adversaries.map(({ name }) => name).join(", ")}`,
-      adversaryOf,
+      `make one writer Byzantine: ${adversaries.map(({ name }) => name).join(", ")}`,
+      adversaryFlag,
     )
     .option(
       "--cheats <N>",
-      "number of writers that cheat; more than the commit rule tolerates should break it",
+      "number of Byzantine writers; more than the commit rule tolerates should break it",
       natural,
     )
     .option(
       "--fault <what@host:step>",
-      `one fault at a durable step of a host's first run, such as crash-before@w0:12; what: ${diskFaults.join(", ")}`,
-      faultOf,
+      `inject one disk fault at a durable write in a host's first run, such as crash-before@w0:12; what: ${diskFaults.join(", ")}`,
+      faultFlag,
     )
-    .option("--off <kinds>", `troubles to leave out: ${troubles.join(",")}`, troublesOf)
-    .option("--storm <s>", "seconds of trouble before the network heals (default: 25)", natural)
+    .option("--off <kinds>", `kinds of fault to disable: ${troubles.join(",")}`, troublesFlag)
+    .option("--storm <s>", "seconds of faults before the network heals (default: 25)", natural)
     .option("--timeline <file>", "draw hosts, messages, commits and faults as SVG")
-    .option("--from <ms>", "start of the drawing", natural, 0)
-    .option("--to <ms>", "end of the drawing", natural, 2000)
-    .option("-o, --output <form>", "text or json", "text")
+    .option("--from <ms>", "start of the timeline", natural, 0)
+    .option("--to <ms>", "end of the timeline", natural, 2000)
+    .option("-o, --output <format>", "output format: text or json", "text")
     .action(simulate);
 }
 
-function writersOf(text: string): number {
+function writersFlag(text: string): number {
   const n = natural(text);
   if (!committeeSizes.some((size) => size === n))
     throw new InvalidArgumentError(`Expected one of ${committeeSizes.join(", ")}.`);
   return n;
 }
 
-function faultOf(text: string): HostFault {
+function faultFlag(text: string): HostFault {
   const [, name, host, step] = /^([a-z-]+)@([wr]\d+):(\d+)$/.exec(text) ?? [];
-  const what = diskFaults.find((one) => one === name);
+  const what = diskFaults.find((known) => known === name);
   if (what === undefined || host === undefined || Number(step) < 1)
     throw new InvalidArgumentError(
       `Expected WHAT@HOST:STEP such as eio@w0:12; WHAT is one of ${diskFaults.join(", ")}.`,
@@ -132,51 +137,51 @@ function faultOf(text: string): HostFault {
   return { what, host, step: Number(step) };
 }
 
-function adversaryOf(text: string): string {
+function adversaryFlag(text: string): string {
   if (adversaries.some(({ name }) => name === text)) return text;
   throw new InvalidArgumentError(
     `Expected one of ${adversaries.map(({ name }) => name).join(", ")}.`,
   );
 }
 
-function troublesOf(text: string): Trouble[] {
+function troublesFlag(text: string): Trouble[] {
   return text.split(",").map((name) => {
-    const trouble = troubles.find((one) => one === name);
+    const trouble = troubles.find((known) => known === name);
     if (trouble === undefined)
       throw new InvalidArgumentError(`${name} is not one of ${troubles.join(", ")}.`);
     return trouble;
   });
 }
 
-/** The parts of a plan that options fix. The seed draws the others. */
-function fixedBy(options: Options): PlanOptions {
+/** The parts of a plan that the options set. The seed determines the others. */
+function planOptions(options: Options): PlanOptions {
   const { consensus, writers: n, adversary, off, storm, readers, cheats, fault } = options;
-  const able = cheatsAgainst(consensus ?? "dag");
-  if (adversary !== undefined && !able.some((name) => name === adversary))
+  const applicable = cheatsAgainst(consensus ?? "dag");
+  if (adversary !== undefined && !applicable.some((name) => name === adversary))
     throw new ConfigError(
       "USAGE",
-      `--adversary takes one of ${able.join(", ")} against ${consensus ?? "dag"}, not ${adversary}`,
+      `--adversary takes one of ${applicable.join(", ")} against ${consensus ?? "dag"}, not ${adversary}`,
     );
   const stormMs = storm === undefined ? undefined : storm * 1000;
-  const said = { consensus, n, adversary, off, readers, cheats, fault, stormMs };
-  return Object.fromEntries(Object.entries(said).filter(([, value]) => value !== undefined));
+  const given = { consensus, n, adversary, off, readers, cheats, fault, stormMs };
+  return Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined));
 }
 
-/** Plays the scenario against one algorithm or all, and draws the first to the file of `--timeline`. */
+/** Runs the FLP scenario against one algorithm or all, and draws the first run to the file of `--timeline`. */
 async function simulateFlp({ consensus, timeline, output }: Options): Promise<void> {
   const names = consensus === undefined ? consensusNames : [consensus];
-  const played = await Promise.all(names.map((name) => playFlp(name)));
-  const [first] = played;
+  const runs = await Promise.all(names.map((name) => playFlp(name)));
+  const [first] = runs;
   if (timeline !== undefined && first !== undefined) await writeFile(timeline, first.svg);
-  if (output === "json") return sayJson(played.map(({ svg: _, ...said }) => said));
+  if (output === "json") return sayJson(runs.map(({ svg: _, ...result }) => result));
   say("every message arrives, but the one that the writers wait for always comes too late:");
   sayTable(
     ["", "no decision for", "failed leaders", "then decided within"],
-    played.map((one) => [
-      one.consensus,
-      `${(one.undecidedMs / 1000).toFixed(0)} s`,
-      String(one.turns),
-      `${one.escapeMs.toFixed(0)} ms`,
+    runs.map((run) => [
+      run.consensus,
+      `${(run.undecidedMs / 1000).toFixed(0)} s`,
+      String(run.turns),
+      `${run.escapeMs.toFixed(0)} ms`,
     ]),
   );
 }
@@ -184,10 +189,10 @@ async function simulateFlp({ consensus, timeline, output }: Options): Promise<vo
 async function simulateEpochs({ seed, consensus, output }: Options): Promise<void> {
   const outcome = await runEpochs(seed, consensus);
   const { violation, simulatedMs, epochs, acknowledged, drawn, trace } = outcome;
-  const facts = { epochs, messages: acknowledged, trace, reached: [...drawn] };
-  if (output === "json") sayJson({ seed, simulatedMs, ...facts, failure: violation ?? null });
+  const result = { epochs, messages: acknowledged, trace, reached: [...drawn] };
+  if (output === "json") sayJson({ seed, simulatedMs, ...result, failure: violation ?? null });
   else {
-    say(pc.bold(`seed ${seed}: a world of epochs`));
+    say(pc.bold(`seed ${seed}: epoch simulation`));
     for (const kind of drawn) say(`  ${kind}`);
     sayTable(
       ["simulated", "epochs", "messages", "trace"],
@@ -204,16 +209,17 @@ async function simulateEpochs({ seed, consensus, output }: Options): Promise<voi
 
 async function simulateRegisters({ seed, output }: Options): Promise<void> {
   const { violation, simulatedMs, epochs, operations, drawn, trace } = await runRegisters(seed);
-  const facts = { epochs, operations, trace, reached: [...drawn] };
-  if (output === "json") sayJson({ seed, simulatedMs, ...facts, failure: violation ?? null });
+  const result = { epochs, operations, trace, reached: [...drawn] };
+  if (output === "json") sayJson({ seed, simulatedMs, ...result, failure: violation ?? null });
   else {
-    say(pc.bold(`seed ${seed}: a world of registers`));
+    say(pc.bold(`seed ${seed}: register simulation`));
     for (const kind of drawn) say(`  ${kind}`);
     sayTable(
       ["simulated", "epochs", "reads and writes", "trace"],
       [[`${(simulatedMs / 1000).toFixed(0)} s`, String(epochs), String(operations), trace]],
     );
-    if (violation === undefined) say(pc.green("what every client was told is linearizable"));
+    if (violation === undefined)
+      say(pc.green("the history of all client operations is linearizable"));
     else say(pc.red(`FAILED ${violation}`));
   }
   if (violation === undefined) return;
@@ -226,7 +232,7 @@ async function simulate(options: Options): Promise<void> {
   if (options.epochs === true) return simulateEpochs(options);
   if (options.scenario === "flp") return simulateFlp(options);
   const { seed } = options;
-  const fixed = fixedBy(options);
+  const fixed = planOptions(options);
   const plan = planOf(seed, fixed);
   const timeline = new Timeline({
     fromMs: options.from,
@@ -238,34 +244,34 @@ async function simulate(options: Options): Promise<void> {
     await writeFile(options.timeline, timeline.svg(title));
     note(`drew ${options.from} to ${options.to} ms into ${options.timeline}`);
   }
-  if (options.output === "json") sayJson(factsOf(outcome));
-  else tell(outcome, timeline);
+  if (options.output === "json") sayJson(toJson(outcome));
+  else printOutcome(outcome, timeline);
   if (outcome.failure === undefined) return;
   note(`repeat it with: ${commandOf(plan, fixed)}`);
   process.exitCode = exitCodes.verification;
 }
 
-function factsOf(outcome: Outcome): object {
-  const { plan, reached, misdeeds, ...rest } = outcome;
+function toJson(outcome: Outcome): object {
+  const { plan, reached, misdeeds: misbehaviour, ...rest } = outcome;
   return {
     seed: plan.seed,
     plan: describePlan(plan),
     ...rest,
     failure: outcome.failure ?? null,
     reached: Object.fromEntries(reached),
-    misdeeds: Object.fromEntries(misdeeds),
+    misdeeds: Object.fromEntries(misbehaviour),
   };
 }
 
-function tell(outcome: Outcome, timeline: Timeline): void {
-  const { plan, culprits } = outcome;
+function printOutcome(outcome: Outcome, timeline: Timeline): void {
+  const { plan, culprits: offenders } = outcome;
   say(pc.bold(`seed ${plan.seed}: ${describePlan(plan)}`));
-  const stories = timeline.notes.filter(({ kind }) => kind !== "commit");
-  for (const { atMs, host, text } of stories.slice(0, 40))
+  const events = timeline.notes.filter(({ kind }) => kind !== "commit");
+  for (const { atMs, host, text } of events.slice(0, 40))
     say(`  ${(atMs / 1000).toFixed(2).padStart(6)} s  ${(host ?? "").padEnd(4)} ${text}`);
-  if (stories.length > 40) say(pc.dim(`  … and ${stories.length - 40} more`));
+  if (events.length > 40) say(pc.dim(`  … and ${events.length - 40} more`));
   sayTable(
-    ["simulated", "events", "commits", "messages", "heights", "proven cheaters", "trace"],
+    ["simulated", "events", "commits", "messages", "heights", "convicted", "trace"],
     [
       [
         `${(outcome.simulatedMs / 1000).toFixed(0)} s`,
@@ -273,7 +279,7 @@ function tell(outcome: Outcome, timeline: Timeline): void {
         String(outcome.commits),
         String(outcome.messages),
         String(outcome.heights),
-        culprits.length === 0 ? "none" : culprits.map((author) => `w${author}`).join(" "),
+        offenders.length === 0 ? "none" : offenders.map((author) => `w${author}`).join(" "),
         outcome.trace,
       ],
     ],

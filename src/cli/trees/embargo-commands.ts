@@ -20,34 +20,39 @@ import {
 import { note, say, sayJson, sayTable } from "../lib/output.ts";
 import { newestTrust } from "../members/change.ts";
 
-/** Releases that are mirrored already and appear at a time. */
+/** `smalti embargo`: releases that are mirrored in encrypted form, and published at a set time. */
 export function embargoCommands(program: Command): void {
   const embargo = program
     .command("embargo")
-    .description("releases that all mirrors have, and that appear at a time: publish --embargo");
-  withOutput(withTrust(embargo.command("ls").description("list the embargoes"))).action(list);
+    .description("list, lift or withdraw embargoed releases (created with publish --embargo)");
+  withOutput(
+    withTrust(embargo.command("ls").description("list the embargoed releases and their states")),
+  ).action(list);
   withKey(
-    embargo.command("lift <id>").description("let a release appear now, before its time"),
-  ).action((id: string, options: CommonOptions) => change(id, options, "lift"));
+    embargo.command("lift <id>").description("end an embargo early, and publish its release now"),
+  ).action((id: string, options: CommonOptions) => liftOrWithdraw(id, options, "lift"));
   withKey(
     embargo
       .command("withdraw <id>")
-      .description("remove a release that waits for its time: nothing of it appears"),
-  ).action((id: string, options: CommonOptions) => change(id, options, "withdraw"));
+      .description("cancel an embargoed release, so that it is never published"),
+  ).action((id: string, options: CommonOptions) => liftOrWithdraw(id, options, "withdraw"));
 }
 
 const withKey = (command: Command): Command =>
   withTrust(command).option("--key <file>", "key file of a publisher who may write the whole tree");
 
-/** What an embargo waits for. */
-function stateOf({ phase, shown, needs, untilMs, mayAppear }: ListedEmbargo): string {
+/** Describes the phase of an embargo. */
+function phaseText({ phase, shown: revealed, needs, untilMs, mayAppear }: ListedEmbargo): string {
   const time = new Date(untilMs).toISOString();
   if (phase === "sealed")
-    return mayAppear ? `appears at ${time}` : "stays closed: its publisher may not write the tree";
-  if (phase === "due") return `opens: ${shown} of ${needs} writers have shown their shares`;
-  if (phase === "open") return "open; the release is being published";
-  if (phase === "over") return "published, or refused; its sealed content is being removed";
-  return "its publisher sealed something else than a release; nothing appears";
+    return mayAppear
+      ? `embargoed until ${time}`
+      : "blocked: its publisher may no longer write the tree";
+  if (phase === "due")
+    return `decrypting: ${revealed} of ${needs} writers have revealed their shares`;
+  if (phase === "open") return "decrypted; the release is being published";
+  if (phase === "over") return "published or refused; its encrypted content is being removed";
+  return "invalid: the decrypted content is not a valid update, so nothing was published";
 }
 
 async function list(options: CommonOptions): Promise<void> {
@@ -55,31 +60,31 @@ async function list(options: CommonOptions): Promise<void> {
   const servers = serversOf(options, trust);
   const rows = await listEmbargoes(trust, servers);
   const problems = await embargoProblems(rows, trust, servers);
-  const problemsOf = ({ id }: ListedEmbargo) => problems.filter((problem) => problem.id === id);
+  const problemsFor = ({ id }: ListedEmbargo) => problems.filter((problem) => problem.id === id);
   if (options.output === "json")
     return sayJson(
       rows.map((row) => ({
         ...row,
-        problems: problemsOf(row).map(({ why, next }) => ({ why, next })),
+        problems: problemsFor(row).map(({ why, next }) => ({ why, next })),
       })),
     );
-  if (rows.length === 0) return say("no release waits for its time");
+  if (rows.length === 0) return say("there are no embargoed releases");
   sayTable(
     ["ID", "TREE", "PUBLISHER", "STATE"],
     rows.map((row) => [
       row.id.slice(0, 16),
       unsealedTreeName(row.tree),
       row.publisher.slice(0, 16),
-      problemsOf(row).some(({ isStuck }) => isStuck) ? "stuck" : stateOf(row),
+      problemsFor(row).some(({ isStuck }) => isStuck) ? "stuck" : phaseText(row),
     ]),
   );
   for (const { why, next } of problems) say(`\n${why}\n  ${next}`);
 }
 
-async function change(
+async function liftOrWithdraw(
   text: string,
   options: CommonOptions,
-  what: "lift" | "withdraw",
+  action: "lift" | "withdraw",
 ): Promise<void> {
   const { trust, client } = await clientOf(options);
   const head = await client.newestHead();
@@ -89,26 +94,30 @@ async function change(
     what: "embargo",
     next: "see: smalti embargo ls",
   });
-  if (what === "lift" && !mayAppear)
+  if (action === "lift" && !mayAppear)
     throw new CodedError(
       "NOT_PERMITTED",
-      "whoever published this release may not write its tree any more, so it stays closed; withdraw it, or let an administrator grant the right again",
+      "the publisher of this release may no longer write its tree, so it stays encrypted; withdraw it, or have an administrator grant the right again",
     );
   const { signer } = await keyOf(options, "publisher");
-  // The servers only say that it exists. What is signed is what the log has.
+  // The servers' list is not verified, so take the tree to sign for from the receipt.
   const { tree: sealedTree } = await receiptOf(trust, writers, id);
   const { verified } = await changeEmbargo({
-    ...{ trust, writers, signer, sealedTree, baseHeight: head.height },
+    trust,
+    writers,
+    signer,
+    sealedTree,
+    baseHeight: head.height,
     leaves: await client.leaves(head, sealedTree),
-    // Whatever the time is, this one has passed.
-    untilMs: what === "lift" ? 0 : undefined,
+    // Time 0 has always passed.
+    untilMs: action === "lift" ? 0 : undefined,
   });
   const tree = unsealedTreeName(sealedTree);
   say(
-    what === "lift"
-      ? `the writers open it now; see: smalti log ${tree}`
-      : `withdrawn at height ${verified.height}: nothing of it will appear in ${tree}`,
+    action === "lift"
+      ? `embargo lifted: the writers are decrypting the release; see: smalti log ${tree}`
+      : `withdrawn at height ${verified.height}: the release will not be published in ${tree}`,
   );
-  if (what === "withdraw" && phase !== "sealed")
-    note("the writers had begun to open it, so others may have read it");
+  if (action === "withdraw" && phase !== "sealed")
+    note("warning: the writers had started to decrypt the release, so others may have read it");
 }

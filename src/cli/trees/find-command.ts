@@ -10,49 +10,55 @@ import { clientOf } from "../lib/context.ts";
 import { exitCodes, say, sayJson } from "../lib/output.ts";
 import { headFor, type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
 
-/** A path that has a file, or had it up to a height. */
-interface Place {
+/** A path that contains a file now, or did up to a height. */
+interface FileLocation {
   readonly path: string;
   readonly height: number;
   readonly isNewest: boolean;
 }
 
-/** `smalti find`: which published file some bytes are. */
+/** `smalti find`: identifies a local file among the published ones, by its digest. */
 export function findCommand(program: Command): void {
   withReadOptions(
     program
       .command("find <file>")
       .description(
-        "say which published file this is (or that with this SHA-256), whether it is the newest, and who signed that",
+        "look up a local file or a SHA-256 digest: where it is published, and whether it is current",
       ),
   ).action(async (file: string, options: ReadOptions) => {
-    const digest = await digestOf(file);
+    const digest = await resolveDigest(file);
     const { client } = await clientOf(options);
     const head = await headFor(client, options);
-    const { found, named } = await placeOf(client, { head, digest, name: publishedName(file) });
-    if (found === undefined) throw await unknown(client, { head, file, digest, named });
+    const { found, named } = await locateFile(client, { head, digest, name: publishedName(file) });
+    if (found === undefined) throw await unknownFileError(client, { head, file, digest, named });
     const signers = head.signers.map((name) => name.split("/").at(-1) ?? name);
     const { path, height, isNewest } = found;
-    // So that nobody installs an old file because the command succeeded.
+    // A script must not install an outdated file because the command succeeded.
     if (!isNewest) process.exitCode = exitCodes.stale;
     if (options.output === "json")
       return sayJson({ ok: isNewest, sha256: digest, ...found, signers });
     const isPast = options.height !== undefined;
-    if (isNewest) say(`${pc.green(isPast ? "right" : "newest")}: ${path}, in state ${height}`);
-    else say(`${pc.yellow("old")}: ${path}, up to state ${height}; now there is another one`);
+    if (isNewest) say(`${pc.green(isPast ? "found" : "newest")}: ${path}, at height ${height}`);
+    else
+      say(
+        `${pc.yellow("old")}: ${path}, up to height ${height}; it has since been replaced or deleted`,
+      );
     say(`signed by ${signers.join(", ")}`);
   });
 }
 
 /** The SHA-256 of a file, or the one that was typed. */
-async function digestOf(file: string): Promise<Digest> {
+async function resolveDigest(file: string): Promise<Digest> {
   const typed = file.toLowerCase().replace(/^sha256[:-]/, "");
   if (isDigest(typed)) return typed;
-  const found = await stat(file).catch((error: unknown) => {
+  const stats = await stat(file).catch((error: unknown) => {
     const { code } = error as NodeJS.ErrnoException;
-    throw new CodedError("USAGE", `cannot read ${file} (${code}); name a file, or its SHA-256`);
+    throw new CodedError(
+      "USAGE",
+      `cannot read ${file} (${code}); pass a file, or its SHA-256 digest`,
+    );
   });
-  if (!found.isFile()) throw new CodedError("USAGE", `${file} is not a file`);
+  if (!stats.isFile()) throw new CodedError("USAGE", `${file} is not a file`);
   const { leaf } = await scanFile(file);
   if (leaf.kind !== "file") throw new CodedError("USAGE", `${file} is not a file`);
   return leaf.digest;
@@ -64,82 +70,83 @@ const publishedName = (file: string): string =>
 
 type Hint = { readonly path: string; readonly until: number | undefined };
 
-/** The first question makes a host index its files, which takes some seconds for each hundred thousand. */
+/** Request timeout. The first query makes a host index its files, which takes a few seconds per hundred thousand. */
 const indexingMs = 25_000;
 
 /**
- * Asks all servers where the file is, and checks each answer as it arrives. Any of them may lie, or know more than
- * others. Throws NO_SERVER if none answers.
+ * Queries all servers for the file's location, and verifies each response as it arrives. Any server may be dishonest,
+ * or know more than the others. Throws NO_SERVER if none responds.
  */
-async function placeOf(
+async function locateFile(
   client: MirrorClient,
-  of: { readonly head: VerifiedHead; readonly digest: Digest; readonly name: string },
-): Promise<{ readonly found: Place | undefined; readonly named: readonly string[] }> {
-  const { head, digest, name } = of;
+  search: { readonly head: VerifiedHead; readonly digest: Digest; readonly name: string },
+): Promise<{ readonly found: FileLocation | undefined; readonly named: readonly string[] }> {
+  const { head, digest, name } = search;
   const query = `sha256=${digest}&name=${encodeURIComponent(name)}`;
   const stop = new AbortController();
   setMaxListeners(0, stop.signal);
-  const how = { timeoutMs: indexingMs, deadlineMs: indexingMs, signal: stop.signal };
-  const waiting = new Map(
+  const requestOptions = { timeoutMs: indexingMs, deadlineMs: indexingMs, signal: stop.signal };
+  const pending = new Map(
     client.servers.map((server) => {
-      const asked = askFields(`${server}/.smalti/v1/places?${query}`, how);
-      return [server, asked.then((answer) => ({ server, answer })).catch(() => ({ server }))];
+      const request = askFields(`${server}/.smalti/v1/places?${query}`, requestOptions);
+      return [server, request.then((response) => ({ server, response })).catch(() => ({ server }))];
     }),
   );
   const named = new Set<string>();
-  let old: Place | undefined;
-  let answered = 0;
+  let old: FileLocation | undefined;
+  let responseCount = 0;
   try {
-    while (waiting.size > 0) {
-      const told: { server: string; answer?: Fields } = await Promise.race(waiting.values());
-      waiting.delete(told.server);
-      if (told.answer === undefined) continue;
-      answered++;
+    while (pending.size > 0) {
+      const result: { server: string; response?: Fields } = await Promise.race(pending.values());
+      pending.delete(result.server);
+      if (result.response === undefined) continue;
+      responseCount++;
       const found = await firstProven(client, {
-        ...{ head, digest },
-        places: hintsIn(told.answer, "places"),
+        head,
+        digest,
+        hints: parseHints(result.response, "places"),
       });
       if (found?.isNewest === true) return { found, named: [] };
       old ??= found;
-      for (const { path } of hintsIn(told.answer, "named"))
+      for (const { path } of parseHints(result.response, "named"))
         if (basename(path) === name) named.add(path);
     }
   } finally {
     stop.abort();
   }
-  if (answered === 0)
+  if (responseCount === 0)
     throw new CodedError(
       "NO_SERVER",
-      "no server says where files are; large mirrors first index them: try again in a minute",
+      "no server responded to the lookup; a large mirror must first index its files, so try again in a minute",
     );
   return { found: old, named: [...named] };
 }
 
-/** Most places that count of one server's answer. */
+/** Maximum number of locations to use from one server's response. */
 const hintsMax = 10;
 
-function hintsIn(answer: Fields, field: string): readonly Hint[] {
-  return rowsOf(answer[field], hintsMax).flatMap(({ path, until }) =>
+function parseHints(response: Fields, field: string): readonly Hint[] {
+  return rowsOf(response[field], hintsMax).flatMap(({ path, until }) =>
     typeof path === "string" ? [{ path, until: isNatural(until) ? until : undefined }] : [],
   );
 }
 
 async function firstProven(
   client: MirrorClient,
-  of: {
+  search: {
     readonly head: VerifiedHead;
     readonly digest: Digest;
-    readonly places: readonly Hint[];
+    readonly hints: readonly Hint[];
   },
-): Promise<Place | undefined> {
-  const { head, digest, places } = of;
-  for (const { path } of places)
+): Promise<FileLocation | undefined> {
+  const { head, digest, hints } = search;
+  for (const { path } of hints)
     if ((await digestAt(client, head, path)) === digest)
       return { path, height: head.height, isNewest: true };
-  for (const { path, until } of places) {
+  for (const { path, until } of hints) {
     if (until === undefined || until >= head.height) continue;
-    const then = await client.head(until).catch(() => undefined);
-    if (then !== undefined && (await digestAt(client, then, path)) === digest)
+    const pastHead = await client.head(until).catch(() => undefined);
+    if (pastHead !== undefined && (await digestAt(client, pastHead, path)) === digest)
       return { path, height: until, isNewest: false };
   }
   return undefined;
@@ -155,23 +162,26 @@ async function digestAt(
   return entry?.kind === "file" ? entry.digest : undefined;
 }
 
-/** A file of the same name with other bytes is a warning; a hash that nobody knows proves nothing. */
-async function unknown(
+/**
+ * Builds the error for an unknown file. A published file with the same name and other content is a warning sign; an
+ * unknown digest alone proves nothing.
+ */
+async function unknownFileError(
   client: MirrorClient,
-  of: {
+  search: {
     readonly head: VerifiedHead;
     readonly file: string;
     readonly digest: Digest;
     readonly named: readonly string[];
   },
 ): Promise<CodedError> {
-  const { head, file, digest, named } = of;
+  const { head, file, digest, named } = search;
   const [only] = named;
   const other = only === undefined ? undefined : await digestAt(client, head, only);
   if (named.length === 1 && other !== undefined && other !== digest)
     return new CodedError(
       "OTHER_BYTES",
-      `${file} is not the published ${only}: do not use it; fetch that one with: smalti get ${only}`,
+      `${file} is not the published ${only}: do not use it; download the published file with: smalti get ${only}`,
     );
   return new CodedError(
     "NOT_FOUND",

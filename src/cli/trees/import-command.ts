@@ -56,39 +56,39 @@ export function importCommand(program: Command): void {
     .option("--key <file>", "key file of the publisher")
     .option(
       "--observers [n]",
-      "publish only if this many writers see the same bytes at the source (default: 2f+1)",
+      "publish only if this many writers fetch the same content from the source themselves (default: 2f+1)",
       observersFlag,
     )
     .addOption(
       new Option(
         "--patience <time>",
-        "with --observers: give up after too many writers have refused for this long",
+        "with --observers: give up once too many writers have rejected the content for this long",
       )
         .argParser(secondsFlag)
         .default(30, "30s"),
     )
     .option(
       "--every <time>",
-      "keep running, and import again after each such interval (15m, 1h)",
+      "keep running, and import again at this interval (15m, 1h)",
       secondsFlag,
     )
     .option("--keep", "keep files in the tree that the source no longer has")
     .addOption(maxDeleteOption())
-    .option("--no-strict", "leave out paths that a tree cannot hold, instead of failing")
+    .option("--no-strict", "skip paths that a tree cannot store, instead of failing")
     .addOption(allowPrivateKeysOption())
     .option("--dry-run", "show what would change")
-    .option("--receipt <file>", "save the receipt to this file")
+    .option("--receipt <file>", "save the receipt, an offline proof of publication, to this file")
     .option("--also <url...>", "URLs in private networks that the source may redirect or link to")
-    .option("--cache <dir>", "directory for fetched files (default: below the home)")
+    .option("--cache <dir>", "directory for fetched files (default: import/ in the home directory)")
     .option("--suite <name...>", "apt: suites")
     .option("--component <name...>", "apt: components (default: all)")
     .option("--arch <name...>", "apt: architectures, or source (default: all)")
     .option("--keyring <file>", "apt: keys that must have signed the suites (needs gpgv)")
     .option("--package <name...>", "npm: NAME or NAME@VERSION; pypi: NAME or NAME==VERSION")
     .option("--lock <file>", "npm: all packages that a package-lock.json installs")
-    .action((...given: [kind: string, url: string, tree: string, flags: ImportFlags]) => {
-      const [kind, url, tree, flags] = given;
-      return follow(specOf(kind, url), tree, flags);
+    .action((...args: [kind: string, url: string, tree: string, flags: ImportFlags]) => {
+      const [kind, url, tree, flags] = args;
+      return runImport(parseSource(kind, url), tree, flags);
     });
 }
 
@@ -99,22 +99,22 @@ function observersFlag(text: string): number {
   return count;
 }
 
-function specOf(kindText: string, address: string): SourceSpec {
+function parseSource(kindText: string, address: string): SourceSpec {
   const kind = kindOf(kindText);
   return { kind, ...(kind === "dir" ? { url: resolve(address) } : withoutLogin(kind, address)) };
 }
 
-async function follow(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
+async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
   checkTree(tree);
   const { every, observers } = flags;
   if (observers !== undefined && spec.login !== undefined)
     throw new ConfigError(
       "USAGE",
-      "the writers cannot see a source that asks for a password: leave out --observers",
+      "the writers cannot check a source that needs a password; omit --observers",
     );
   if (every === undefined) return importOnce(spec, tree, flags);
   if (every < 1 || !Number.isFinite(every))
-    throw new ConfigError("USAGE", "--every takes a time of at least a second");
+    throw new ConfigError("USAGE", "--every takes a duration of at least 1s");
   for (;;) {
     // The source or the network may recover: report the error and try again after the interval.
     await importOnce(spec, tree, flags).catch((error: unknown) =>
@@ -124,35 +124,36 @@ async function follow(spec: SourceSpec, tree: string, flags: ImportFlags): Promi
   }
 }
 
-/** Longest delay of a timer, milliseconds. A timer with a longer one fires at once. */
+/** Longest delay that `setTimeout` supports, milliseconds. A longer one fires at once. */
 const timerMsMax = 2 ** 31 - 1;
 
-/** Divides a time into delays that timers can take. All in milliseconds. */
+/** Splits a duration into delays that timers support, milliseconds. */
 export function* delaysOf(ms: number): Generator<number> {
-  for (let left = ms; left > 0; left -= timerMsMax) yield Math.min(left, timerMsMax);
+  for (let remaining = ms; remaining > 0; remaining -= timerMsMax)
+    yield Math.min(remaining, timerMsMax);
 }
 
 async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
-  const login = spec.login?.password ? spec.login : await savedLoginOf(spec, flags);
-  const source = await openSource({ ...spec, login, also: flags.also }, selectionOf(flags));
+  const login = spec.login?.password ? spec.login : await netrcLogin(spec, flags);
+  const source = await openSource({ ...spec, login, also: flags.also }, sourceSelection(flags));
   const bar = progressBar("fetching", "bytes");
   let [files, bytes] = [0, 0];
   const omissions = new Omissions();
-  const staging = stagingOf(spec, tree, flags);
+  const staging = stagingDirectory(spec, tree, flags);
   const directory = await source
     .bring(staging, {
       onFile: () => {
         files++;
       },
-      onBytes: (more) => {
-        bytes += more;
+      onBytes: (count) => {
+        bytes += count;
         bar.update(bytes, undefined);
       },
       onNote: (text) => note(`note: ${text}`),
       onOmitted: omissions.add,
     })
     .finally(() => bar.stop());
-  // A directory on this machine is read where it is.
+  // A local directory is read in place.
   if (flags.output !== "json" && spec.kind !== "dir")
     note(`${files} files fetched from ${spec.url}, ${bytesText(bytes)}`);
   const { keep: _, ...options } = flags;
@@ -162,7 +163,7 @@ async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): P
     await publish(directory, tree, {
       ...options,
       delete: flags.keep !== true,
-      patienceS: flags.patience,
+      timeoutS: flags.patience,
       omissions,
       ...(from === undefined ? {} : { source: from }),
     });
@@ -172,13 +173,16 @@ async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): P
   }
 }
 
-/** The login from ~/.netrc. git reads that file itself, and the writers that check a source have none. */
-async function savedLoginOf(
+/**
+ * The login from ~/.netrc. Not used for git, which reads that file itself, or with `--observers`, since the writers
+ * have no login.
+ */
+async function netrcLogin(
   { kind, url, login }: SourceSpec,
   { observers }: ImportFlags,
 ): Promise<SourceSpec["login"]> {
-  const isOwn = kind !== "git" && observers === undefined;
-  return (isOwn ? await savedLogin(url, login?.user) : undefined) ?? login;
+  const usesNetrc = kind !== "git" && observers === undefined;
+  return (usesNetrc ? await savedLogin(url, login?.user) : undefined) ?? login;
 }
 
 /** The source that the writers must check themselves; `undefined` without `--observers`. */
@@ -190,16 +194,16 @@ async function witnessedSource(
   if (observers === undefined) return undefined;
   const { kind, url } = spec;
   const { network } = await trustOf(flags);
-  const wanted = observers === true ? network.quorum : observers;
-  if (wanted > network.writers.length)
+  const requested = observers === true ? network.quorum : observers;
+  if (requested > network.writers.length)
     throw new ConfigError(
       "USAGE",
-      `--observers ${wanted} is more than the ${network.writers.length} writers of this network`,
+      `--observers ${requested} is more than the ${network.writers.length} writers of this network`,
     );
-  return { kind, url, observers: Math.max(wanted, network.quorum) };
+  return { kind, url, observers: Math.max(requested, network.quorum) };
 }
 
-function selectionOf(flags: ImportFlags): SourceOptions {
+function sourceSelection(flags: ImportFlags): SourceOptions {
   const { suite, component, arch, keyring, lock } = flags;
   return {
     suites: suite ?? [],
@@ -212,7 +216,7 @@ function selectionOf(flags: ImportFlags): SourceOptions {
 }
 
 /** The directory for fetched files: one for each source and tree, with or without a slash at the end of the address. */
-function stagingOf({ kind, url }: SourceSpec, tree: string, flags: ImportFlags): string {
+function stagingDirectory({ kind, url }: SourceSpec, tree: string, flags: ImportFlags): string {
   const nameFor = (address: string): string =>
     createHash("sha256").update(`${kind} ${address} ${tree}`).digest("hex").slice(0, 24);
   const base = flags.cache ?? join(homeDirectory(flags), "import");

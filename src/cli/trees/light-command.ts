@@ -25,7 +25,7 @@ export function lightCommand(program: Command): void {
       program
         .command("light")
         .description(
-          "run a local proxy that fetches trees from untrusted servers and serves them verified",
+          "run a local HTTP proxy that verifies everything it fetches from untrusted mirrors",
         ),
     ),
   )
@@ -46,7 +46,7 @@ export function lightCommand(program: Command): void {
         maxAgeS: options.maxAge,
         onLie: ({ server, code, detail }) => {
           if (options.output === "json") sayEvent({ event: "lie", server, code, detail });
-          else note(`${pc.red("refused")} ${server}: ${detail}`);
+          else note(`${pc.red("rejected")} ${server}: ${detail}`);
         },
       });
       const { host } = splitEndpoint(options.listen);

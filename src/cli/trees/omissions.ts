@@ -1,15 +1,15 @@
 import { LocalTreeError } from "../../app/client/trees/index.ts";
 import { note } from "../lib/output.ts";
 
-/** A path that a tree cannot hold, and why. */
+/** A path that a tree cannot store, and why. */
 interface Omission {
   readonly path: string;
   readonly why: string;
 }
 
-/** Most omissions printed on a terminal. */
-const namedMax = 20;
-/** Most omissions remembered by path, for the JSON output. Further ones are only counted. */
+/** Maximum number of omissions to print. */
+const printedMax = 20;
+/** Maximum number of omissions to keep by path, for the JSON output. Further ones are only counted. */
 const keptMax = 10_000;
 
 /** Collects what is left out of a tree, so that nothing is left out silently. */
@@ -38,19 +38,19 @@ export class Omissions {
 
   /** Reports the omissions on standard error. Throws {@link LocalTreeError} if `isStrict` and a path was omitted. */
   tell(directory: string, isStrict: boolean): void {
-    for (const { path, why } of this.#omitted.slice(0, namedMax))
-      note(`left out: ${JSON.stringify(path)}: ${why}`);
-    const more = this.#omittedCount - namedMax;
-    if (more > 0) note(`left out: ${more} more`);
+    for (const { path, why } of this.#omitted.slice(0, printedMax))
+      note(`skipped: ${JSON.stringify(path)}: ${why}`);
+    const more = this.#omittedCount - printedMax;
+    if (more > 0) note(`skipped: ${more} more`);
     const [first] = this.#empty;
     const others = this.#emptyCount - 1;
     if (first !== undefined)
       note(
-        `left out, since a tree has no empty directories: ${JSON.stringify(first)}${others > 0 ? ` and ${others} more` : ""}`,
+        `skipped, since a tree cannot store empty directories: ${JSON.stringify(first)}${others > 0 ? ` and ${others} more` : ""}`,
       );
     if (isStrict && this.#omittedCount > 0)
       throw new LocalTreeError(
-        `${this.#omittedCount} of the paths in ${directory} cannot be in a tree; nothing was published. Remove them, or publish the rest: publish without --strict, import with --no-strict`,
+        `${this.#omittedCount} of the paths in ${directory} cannot be stored in a tree; nothing was published. Remove them, or skip them: run publish without --strict, or import with --no-strict`,
       );
   }
 }

@@ -59,7 +59,7 @@ import {
 import { withoutSignatures } from "./signatures.ts";
 import { tellWhyItWaits } from "./waiting-notes.ts";
 
-/** Verbs for publishers and administrators. */
+/** Commands for publishers and administrators. */
 export function publishCommands(program: Command): void {
   publishCommand(program);
   publisherCommands(program);
@@ -69,12 +69,12 @@ export interface PublishFlags extends CommonOptions, PrivateKeysFlag {
   readonly dryRun?: boolean;
   readonly delete?: boolean;
   readonly checksum?: boolean;
-  /** Whether a path that a tree cannot hold is an error instead of a warning. */
+  /** Whether a path that a tree cannot store is an error instead of a warning. */
   readonly strict?: boolean;
-  /** Largest share of a tree's files that may be deleted at once, 0 to 1. */
+  /** Largest fraction of a tree's files that may be deleted at once, 0 to 1. */
   readonly maxDelete?: number;
   readonly receipt?: string;
-  /** When the changes appear, POSIX milliseconds. */
+  /** When the embargo ends, POSIX milliseconds. */
   readonly embargo?: number;
 }
 
@@ -90,66 +90,66 @@ export function publishCommand(program: Command): void {
     .option("--dry-run", "show what would change")
     .option("--delete", "delete files of the tree that are not in the directory")
     .addOption(maxDeleteOption())
-    .option(
-      "--strict",
-      "fail if the directory has paths that a tree cannot hold, instead of leaving them out",
-    )
+    .option("--strict", "fail on paths that a tree cannot store, instead of skipping them")
     .addOption(allowPrivateKeysOption())
     .option("--checksum", "read every file, even those that look unchanged since the last run")
-    .option("--receipt <file>", "save the receipt to this file")
+    .option("--receipt <file>", "save the receipt, an offline proof of publication, to this file")
     .option(
       "--embargo <time>",
-      "have it mirrored now, and let it appear at this time, such as 2027-01-05T14:00Z",
+      "mirror the release now in encrypted form, and publish it at this time, such as 2027-01-05T14:00Z",
       futureTime("--embargo", { withinMs: limits.embargoMs, within: "year" }),
     )
     .action(publish);
 }
 
-/** The option that limits the share of files that may be deleted at once. */
+/** The option that limits the percentage of files that may be deleted at once. */
 export function maxDeleteOption(): Option {
-  return new Option("--max-delete <share>", "refuse to delete a larger share of the files at once")
+  return new Option(
+    "--max-delete <percent>",
+    "refuse to delete more than this percentage of the files",
+  )
     .argParser((text: string): number => {
       const [, number] = /^(\d+(?:\.\d+)?)%?$/.exec(text) ?? [];
       if (number === undefined || Number(number) > 100)
-        throw new ConfigError("USAGE", `--max-delete takes a share such as 50%, not ${text}`);
+        throw new ConfigError("USAGE", `--max-delete takes a percentage such as 50%, not ${text}`);
       return Number(number) / 100;
     })
     .default(0.5, "50%");
 }
 
 /**
- * Returns the newest state, or `undefined` if no server shows a valid one. Rejects a stale or contradictory state:
- * nothing is published on top of it.
+ * Returns the newest state, or `undefined` if no server has a valid one. Rejects on a stale or contradictory state, so
+ * that nothing is published on top of it.
  */
-function headToChange(client: MirrorClient): Promise<VerifiedHead | undefined> {
-  const found = client.newestHead().catch((error: unknown) => {
+function fetchBaseHead(client: MirrorClient): Promise<VerifiedHead | undefined> {
+  const pendingHead = client.newestHead().catch((error: unknown) => {
     if (error instanceof NoHonestServerError) return undefined;
     throw error;
   });
   // The caller awaits it only after reading the directory. Until then, a rejection must count as handled.
-  found.catch(() => undefined);
-  return found;
+  pendingHead.catch(() => undefined);
+  return pendingHead;
 }
 
 /** Options of an import whose bytes the writers check at the source themselves. */
-interface Witnessing {
+interface ImportOptions {
   /** Paths that the import has left out already. */
   readonly omissions?: Omissions;
   readonly source?: UpdateSource;
-  readonly patienceS?: number;
+  readonly timeoutS?: number;
 }
 
 /** Publishes a directory as a tree and prints the result. */
 export async function publish(
   directory: string,
   tree: string,
-  options: PublishFlags & Witnessing,
+  options: PublishFlags & ImportOptions,
 ): Promise<void> {
   checkTree(tree);
   const { trust, client } = await clientOf(options);
-  const found = headToChange(client);
+  const pendingHead = fetchBaseHead(client);
   const { local, cache, omissions } = await readLocal(directory, options);
-  const head = await found;
+  const head = await pendingHead;
   const differences =
     cache?.differencesTo(await client.rootOf(head, tree), local) ??
     (await client.differences(head, tree, local));
@@ -172,26 +172,34 @@ export async function publish(
     share: options.maxDelete ?? 0.5,
   });
   const { signer } = await keyOf(options, "publisher");
-  if (options.embargo !== undefined) await checkSealable(tree, trust, options);
+  if (options.embargo !== undefined) await checkEmbargoAllowed(tree, trust, options);
   await checkReceiptFile(options);
   const upload = new UploadView();
   const [startedAt, untilMs] = [performance.now(), options.embargo];
   const writers = serversOf(options, trust);
   const { allowPrivateKeys = false } = options;
-  const how = { trust, writers, signer, plan, local, allowPrivateKeys, ...upload.listeners };
+  const publishOptions = {
+    trust,
+    writers,
+    signer,
+    plan,
+    local,
+    allowPrivateKeys,
+    ...upload.listeners,
+  };
   if (untilMs !== undefined) {
-    // It loads the writers' signing code, which other updates do not need.
-    await (await import("../threshold-keys/signing-obstacles.ts")).warnIfUnsignable(how);
-    const sealed = await withTemporary("a sealed copy of the changed files", (directory) =>
-      publishEmbargoed({ ...how, untilMs, directory }),
+    // Imported lazily: it loads the threshold-signing code, which other updates do not need.
+    await (await import("../threshold-keys/signing-obstacles.ts")).warnIfUnsignable(publishOptions);
+    const sealed = await withTemporary("an encrypted copy of the changed files", (directory) =>
+      publishEmbargoed({ ...publishOptions, untilMs, directory }),
     ).finally(() => upload.stop());
     await saveReceipt(sealed, options);
     return tellSealed({ plan, omissions }, sealed, { ...options, untilMs });
   }
-  const stopTelling = tellWhyItWaits(trust, { tree, publisher: signer.publicKey });
-  const publishing = publishChanges({ ...how, ...witnessOptions(options) });
+  const stopReporting = tellWhyItWaits(trust, { tree, publisher: signer.publicKey });
+  const publishing = publishChanges({ ...publishOptions, ...witnessOptions(options) });
   const published = await warnIfInterrupted(tree, publishing).finally(() => {
-    stopTelling();
+    stopReporting();
     upload.stop();
   });
   await saveReceipt(published, options);
@@ -201,7 +209,7 @@ export async function publish(
     isJson: options.output === "json",
     isToSeveral: upload.isToSeveral,
   });
-  await rememberRoot({ tree, plan, local, cache, trust, client }, published);
+  await cacheRoot({ tree, plan, local, cache, trust, client }, published);
 }
 
 /** Shows what publishing would do, which includes refusing a secret. */
@@ -213,7 +221,7 @@ async function dryRun(
   showPlan({ plan, omissions }, options);
 }
 
-/** While an update is on its way, a signal ends the command with a warning: nobody can take the update back. */
+/** Prints a warning if a signal ends the command while an update is in flight, since the update cannot be recalled. */
 function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> {
   const signals = ["SIGINT", "SIGTERM"] as const;
   const stop = (): void => {
@@ -231,11 +239,11 @@ function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> 
 }
 
 /**
- * Remembers the root of the tree, which saves the next run some time. It does not if no server answers, or if the writers
- * sign files of the tree: it then has other files than the directory.
+ * Caches the root of the tree, which speeds up the next run. Does nothing if no server responds, or if the writers sign
+ * files in the tree, which then differs from the directory.
  */
-async function rememberRoot(
-  of: Pick<LocalRead, "local" | "cache"> & {
+async function cacheRoot(
+  context: Pick<LocalRead, "local" | "cache"> & {
     readonly tree: string;
     readonly plan: Plan;
     readonly trust: Trust;
@@ -243,7 +251,7 @@ async function rememberRoot(
   },
   { verified: { state }, writer }: Published,
 ): Promise<void> {
-  const { tree, plan, local, cache, trust, client } = of;
+  const { tree, plan, local, cache, trust, client } = context;
   if (cache === undefined || state === undefined || !isLikeLocal(plan, state.height)) return;
   const servers = [...new Set([writer, ...client.standings.map(({ url }) => url)])];
   const [root, policy] = await Promise.all([
@@ -255,16 +263,25 @@ async function rememberRoot(
     await cache.saveRoot(local, root);
 }
 
-/** Two releases of one tree nearly always change the same files: the later one would be refused when its time comes. */
-async function checkSealable(tree: string, trust: Trust, options: PublishFlags): Promise<void> {
+/**
+ * Checks that a tree can get an embargo. Two releases of one tree nearly always change the same files, so the later one
+ * would be refused when its embargo ends.
+ */
+async function checkEmbargoAllowed(
+  tree: string,
+  trust: Trust,
+  options: PublishFlags,
+): Promise<void> {
   if (!isTreeName(sealedTreeName(tree, "00000000")))
-    throw new ConfigError("USAGE", "with --embargo, a tree's name has at most 55 letters");
-  const waiting = await listEmbargoes(trust, serversOf(options, trust));
-  const first = waiting.find((one) => unsealedTreeName(one.tree) === tree && one.phase !== "void");
+    throw new ConfigError("USAGE", "with --embargo, a tree name can have at most 55 characters");
+  const embargoes = await listEmbargoes(trust, serversOf(options, trust));
+  const first = embargoes.find(
+    (embargo) => unsealedTreeName(embargo.tree) === tree && embargo.phase !== "void",
+  );
   if (first === undefined) return;
   throw new CodedError(
     "CONFLICT",
-    `a release for ${tree} waits for its time already; lift or withdraw it first: smalti embargo withdraw ${first.id.slice(0, 16)}`,
+    `${tree} already has an embargoed release; lift or withdraw it first: smalti embargo withdraw ${first.id.slice(0, 16)}`,
   );
 }
 
@@ -272,14 +289,14 @@ async function saveReceipt({ receipt }: Published, { receipt: file }: PublishFla
   if (file !== undefined) await writeFile(file, `${JSON.stringify(receipt, null, 2)}\n`);
 }
 
-/** Throws a system error if the receipt could not be saved after the update is published. */
+/** Throws a system error now if the receipt file is not writable, before the update is published. */
 async function checkReceiptFile({ receipt }: PublishFlags): Promise<void> {
   if (receipt !== undefined) await (await open(receipt, "a")).close();
 }
 
-/** Saves the receipt of the update that brought what the tree has now, since nothing is published this time. */
+/** When there is nothing to publish, saves the receipt of the update that produced the tree's current content. */
 async function writeEarlierReceipt(
-  of: {
+  context: {
     readonly tree: string;
     readonly head: VerifiedHead | undefined;
     readonly trust: Trust;
@@ -287,14 +304,14 @@ async function writeEarlierReceipt(
   },
   options: PublishFlags,
 ): Promise<void> {
-  const { tree, head, trust, client } = of;
+  const { tree, head, trust, client } = context;
   const { receipt: file } = options;
   if (file === undefined || (await client.rootOf(head, tree)) === undefined) return;
   const { receipt, verified } = await newestReceipt(trust, serversOf(options, trust), tree);
   if ((await client.rootOf(verified.state, tree)) !== (await client.rootOf(head, tree)))
     throw new CodedError(
       "WRONG_PROOF",
-      `the servers gave no receipt for what ${tree} has now; ask others: --from`,
+      `the servers returned no receipt for the current content of ${tree}; try other servers with --from`,
     );
   await writeFile(file, `${JSON.stringify(receipt, null, 2)}\n`);
 }
@@ -307,10 +324,10 @@ interface LocalRead {
 
 async function readLocal(
   directory: string,
-  options: PublishFlags & Witnessing,
+  options: PublishFlags & ImportOptions,
 ): Promise<LocalRead> {
   const bar = progressBar("reading", "files");
-  const cache = await cacheOf(directory, options);
+  const cache = await openScanCache(directory, options);
   const { omissions = new Omissions() } = options;
   const local = await scanDirectory(directory, {
     onFile: (done, total) => bar.update(done, total),
@@ -325,17 +342,20 @@ async function readLocal(
 
 function witnessOptions({
   source,
-  patienceS = 30,
-}: Witnessing): Pick<
+  timeoutS = 30,
+}: ImportOptions): Pick<
   Parameters<typeof publishChanges>[0],
   "source" | "onWitnessed" | "witnessTimeoutMs"
 > {
   if (source === undefined) return {};
-  return { source, onWitnessed: witnessNotes(), witnessTimeoutMs: patienceS * 1000 };
+  return { source, onWitnessed: witnessNotes(), witnessTimeoutMs: timeoutS * 1000 };
 }
 
 /** Opens the cache of earlier scans of the directory. `undefined` with `--checksum`, or without such a directory. */
-async function cacheOf(directory: string, options: PublishFlags): Promise<ScanCache | undefined> {
+async function openScanCache(
+  directory: string,
+  options: PublishFlags,
+): Promise<ScanCache | undefined> {
   if (options.checksum === true || !existsSync(directory)) return undefined;
   return ScanCache.open(join(homeDirectory(options), "cache"), directory);
 }

@@ -33,31 +33,34 @@ export class UploadView {
   }
 }
 
-/** Prints what each writer saw at the source, once for each state: a liar could change the detail at every poll. */
+/**
+ * Prints what each writer saw at the source, once per state: a dishonest writer could change the detail at every poll.
+ */
 export function witnessNotes(
   print: (line: string) => void = note,
 ): (rows: readonly Witnessed[]) => void {
-  const told = new Set<string>();
+  const printed = new Set<string>();
   return (rows) => {
     for (const { writer, state, detail } of rows) {
       const isVerdict = state === "seen" || state === "refused" || state === "not-asked";
       const verdict = `${writer}: ${state}`;
-      if (isVerdict && !told.has(verdict)) print(detail === "" ? verdict : `${verdict}: ${detail}`);
-      told.add(verdict);
+      if (isVerdict && !printed.has(verdict))
+        print(detail === "" ? verdict : `${verdict}: ${detail}`);
+      printed.add(verdict);
     }
   };
 }
 
 /** A plan, published or not, and what was left out of it. */
-interface Told {
+interface PlanReport {
   readonly plan: Plan;
   readonly omissions: Omissions;
 }
 
 export function tellPublished(
-  { plan, omissions }: Told,
+  { plan, omissions }: PlanReport,
   { receipt, verified, writer, uploadedBytes }: Published,
-  how: {
+  details: {
     readonly writers: number;
     readonly seconds: number;
     readonly isJson: boolean;
@@ -71,7 +74,7 @@ export function tellPublished(
     deleted: plan.deleted.length,
   };
   const { height, id, signers, source } = verified;
-  if (how.isJson)
+  if (details.isJson)
     return sayJson({
       tree,
       height,
@@ -85,14 +88,14 @@ export function tellPublished(
       receipt,
     });
   say(
-    `${pc.green("published")} ${tree} at height ${pc.bold(String(height))}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${how.isToSeveral ? "several writers" : writer} in ${how.seconds.toFixed(2)} s`,
+    `${pc.green("published")} ${tree} at height ${pc.bold(String(height))}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${details.isToSeveral ? "several writers" : writer} in ${details.seconds.toFixed(2)} s`,
   );
   if (source !== "") say(`a quorum of writers saw the same bytes at the source: ${source}`);
-  say(`receipt verified: ${signers.length} of ${how.writers} writers cosigned it`);
+  say(`receipt verified: ${signers.length} of ${details.writers} writers cosigned it`);
 }
 
 export function tellSealed(
-  { plan, omissions }: Told,
+  { plan, omissions }: PlanReport,
   { receipt, verified, writer, uploadedBytes, release, sealedTree }: Embargoed,
   { output, untilMs }: CommonOptions & { readonly untilMs: number },
 ): void {
@@ -104,12 +107,12 @@ export function tellSealed(
     return sayJson({ ...sealed, ...omissions.json, uploadedBytes, writer, signers, receipt });
   }
   say(
-    `${pc.green("sealed")} for ${tree} until ${pc.bold(until)}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${writer}`,
+    `${pc.green("embargoed")} ${tree} until ${pc.bold(until)}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${writer}`,
   );
   say(
-    `all mirrors get it now, and it appears by itself; to change your mind: smalti embargo lift ${id.slice(0, 16)}, or withdraw`,
+    `mirrors fetch the encrypted release now, and publish it automatically; to publish it early: smalti embargo lift ${id.slice(0, 16)}; to cancel it: smalti embargo withdraw ${id.slice(0, 16)}`,
   );
-  say(`what became of it, afterwards: smalti why ${release.slice(0, 16)}`);
+  say(`to see the outcome afterwards: smalti why ${release.slice(0, 16)}`);
 }
 
 function countsText({ added, changed, deleted, kept }: Plan): string {
@@ -120,7 +123,7 @@ function countsText({ added, changed, deleted, kept }: Plan): string {
 
 export function nothingToDo(
   options: CommonOptions,
-  { plan, omissions }: Told,
+  { plan, omissions }: PlanReport,
   head: VerifiedHead | undefined,
 ): void {
   if (options.output === "json")
@@ -138,11 +141,11 @@ export function nothingToDo(
     // Nothing to add, and every path of the tree is missing here.
     plan.kept === plan.before
       ? `nothing to publish: there are no files${height > 0 ? `; to delete those in ${plan.tree}: --delete` : ""}`
-      : `nothing to publish: ${plan.tree} has this already at height ${height}`,
+      : `nothing to publish: ${plan.tree} is up to date at height ${height}`,
   );
 }
 
-export function showPlan({ plan, omissions }: Told, options: CommonOptions): void {
+export function showPlan({ plan, omissions }: PlanReport, options: CommonOptions): void {
   const { added, changed, deleted } = plan;
   if (options.output === "json")
     return sayJson({

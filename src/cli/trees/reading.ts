@@ -4,33 +4,38 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type Leaf, sameLeaf } from "../../core/mirror/index.ts";
 import { type CommonOptions, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
 
-/** Options of verbs that read trees. */
+/** Options of commands that read trees. */
 export interface ReadOptions extends CommonOptions {
   readonly height?: number;
 }
 
 export function heightFlag(text: string): number {
-  if (!/^\d{1,15}$/.test(text)) throw new ConfigError("USAGE", `a height is a number, not ${text}`);
+  if (!/^\d{1,15}$/.test(text))
+    throw new ConfigError("USAGE", `a height must be a whole number, not ${text}`);
   return Number(text);
 }
 
-/** The option that refuses a state that is too old. `usual` is its default, such as `24h`. */
-export function maxAgeOption(usual: string): Option {
+/** The option that refuses a stale state. `defaultAge` is a duration such as `24h`. */
+export function maxAgeOption(defaultAge: string): Option {
   return new Option(
     "--max-age <time>",
-    "refuse the newest state if the writers last confirmed it longer ago (90s, 15m, 24h, 7d, none)",
+    "fail if the writers have not confirmed the newest state within this time (90s, 15m, 24h, 7d, none)",
   )
     .argParser(secondsFlag)
-    .default(secondsFlag(usual), usual);
+    .default(secondsFlag(defaultAge), defaultAge);
 }
 
 export function withReadOptions(command: Command): Command {
   return withOutput(withTrust(command))
-    .option("--height <h>", "read a past height instead of the newest", heightFlag)
+    .option(
+      "--height <h>",
+      "read this earlier height (version of the published state) instead of the newest",
+      heightFlag,
+    )
     .addOption(maxAgeOption("24h"));
 }
 
-/** Splits `TREE/path` at the first slash. One before the tree, as in a URL, does not count. */
+/** Splits `TREE/path` at the first slash. Leading slashes, as in a URL, are ignored. */
 export function splitTarget(text: string): { readonly tree: string; readonly path: string } {
   const target = text.replace(/^\/+/, "");
   const slash = target.indexOf("/");

@@ -20,7 +20,7 @@ import { note } from "../lib/output.ts";
 /** Whether a file describes a store path of Nix, with its signatures. */
 const isNarinfo = (path: string): boolean => path.endsWith(".narinfo");
 
-interface Around {
+interface SignatureContext {
   readonly tree: string;
   readonly local: ReadonlyMap<string, LocalLeaf>;
   readonly trust: EpochTrust;
@@ -28,29 +28,30 @@ interface Around {
 }
 
 /**
- * Leaves out differences that are signatures by the writers: a publisher must neither delete nor replace them, also if he
- * has made some himself.
+ * Removes the differences that are the writers' threshold signatures. A publisher must neither delete nor replace
+ * those, even with signatures of its own.
  */
 export async function withoutSignatures(
   differences: readonly Difference[],
-  of: Around,
+  context: SignatureContext,
 ): Promise<readonly Difference[]> {
   if (!differences.some(({ path }) => isSignature(path) || isNarinfo(path))) return differences;
-  const policy = await certifiedPolicy(of.trust, serversOf(of.options, of.trust));
+  const policy = await certifiedPolicy(context.trust, serversOf(context.options, context.trust));
   const rules = signingRules(policy ?? { publishers: [] }).filter(
-    ({ rule }) => rule.tree === of.tree,
+    ({ rule }) => rule.tree === context.tree,
   );
   if (rules.length === 0) return differences;
-  const made = madeBy(rules, of.local.keys());
-  const own = differences.filter(({ path, after }) => after !== undefined && made.has(path));
+  const generated = signaturePaths(rules, context.local.keys());
+  const own = differences.filter(({ path, after }) => after !== undefined && generated.has(path));
   const more = own.length > 1 ? ` and ${own.length - 1} more` : "";
-  if (own.length > 0) note(`left out, since the writers sign: ${own[0]?.path}${more}`);
-  const same = await onlySigned(differences, rules, of);
-  return differences.filter(({ path }) => !made.has(path) && !same.has(path));
+  if (own.length > 0)
+    note(`skipped, since the writers generate these signatures: ${own[0]?.path}${more}`);
+  const same = await differingOnlyBySignature(differences, rules, context);
+  return differences.filter(({ path }) => !generated.has(path) && !same.has(path));
 }
 
 /** Paths of the signatures that belong to local files. */
-function madeBy(rules: readonly KeyRule[], paths: Iterable<string>): ReadonlySet<string> {
+function signaturePaths(rules: readonly KeyRule[], paths: Iterable<string>): ReadonlySet<string> {
   return new Set(
     [...paths].flatMap((path) =>
       rules.flatMap(({ rule }) => (isCovered(rule, path) ? madeBeside(rule.form, path) : [])),
@@ -58,14 +59,14 @@ function madeBy(rules: readonly KeyRule[], paths: Iterable<string>): ReadonlySet
   );
 }
 
-/** Files in which the tree has nothing more than a signature by the writers. */
-async function onlySigned(
+/** Finds the narinfo files that differ from the local ones only by the writers' signature. */
+async function differingOnlyBySignature(
   differences: readonly Difference[],
   rules: readonly KeyRule[],
-  { local, trust, options }: Around,
+  { local, trust, options }: SignatureContext,
 ): Promise<ReadonlySet<string>> {
   const changed = differences.flatMap(({ path, before, after }) =>
-    after !== undefined && before?.kind === "file" && nameOf(path, rules) !== undefined
+    after !== undefined && before?.kind === "file" && narinfoKeyName(path, rules) !== undefined
       ? [{ path, digest: before.digest }]
       : [],
   );
@@ -73,17 +74,17 @@ async function onlySigned(
   const client = new ContentClient({ servers: serversOf(options, trust) });
   const digests = new Set(changed.map(({ digest }) => digest));
   for await (const { digest, bytes } of client.smallBlobs(digests)) {
-    const there = new TextDecoder().decode(bytes);
-    for (const { path } of changed.filter((one) => one.digest === digest)) {
-      const [name = "", file = ""] = [nameOf(path, rules), local.get(path)?.file];
-      const here = await readFile(file, "utf8");
-      if (unsignedNarinfo(here, name) === unsignedNarinfo(there, name)) same.add(path);
+    const remoteText = new TextDecoder().decode(bytes);
+    for (const { path } of changed.filter((entry) => entry.digest === digest)) {
+      const [name = "", file = ""] = [narinfoKeyName(path, rules), local.get(path)?.file];
+      const localText = await readFile(file, "utf8");
+      if (unsignedNarinfo(localText, name) === unsignedNarinfo(remoteText, name)) same.add(path);
     }
   }
   return same;
 }
 
-/** Name of the key that signs a description of a store path. */
-function nameOf(path: string, rules: readonly KeyRule[]): string | undefined {
+/** Name of the key that signs a narinfo file. */
+function narinfoKeyName(path: string, rules: readonly KeyRule[]): string | undefined {
   return rules.find(({ rule }) => rule.form === "nix" && isCovered(rule, path))?.name;
 }

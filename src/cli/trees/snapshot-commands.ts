@@ -11,36 +11,38 @@ import { clientOf, keyOf, serversOf } from "../lib/context.ts";
 import { say, sayJson, sayTable } from "../lib/output.ts";
 import { headFor, type ReadOptions, withReadOptions } from "./reading.ts";
 
-const nameForm = /^[A-Za-z][\w.-]{0,62}$/;
+const namePattern = /^[A-Za-z][\w.-]{0,62}$/;
 
-/** `smalti snapshot`: names heights through the order, so that `/@NAME/…` is the same on every mirror. */
+/**
+ * `smalti snapshot`: gives heights names. A name is published like a file, so `/@NAME/…` is the same on every mirror.
+ */
 export function snapshotCommands(program: Command): void {
   const snapshot = program
     .command("snapshot")
-    .description("names for heights, the same on every mirror");
+    .description("give a height a permanent name, like a git tag");
   withReadOptions(
     snapshot
       .command("create <name>")
-      .description("name a height; needs the right to write the tree `snapshots`"),
+      .description(
+        "name the newest height, or that of --height; needs the right to write the tree `snapshots`",
+      ),
   )
     .option("--key <file>", "key file of the publisher")
     .action(create);
-  withReadOptions(snapshot.command("ls").description("list the heights that have names")).action(
-    list,
-  );
+  withReadOptions(snapshot.command("ls").description("list the named heights")).action(list);
 }
 
 async function create(name: string, options: ReadOptions): Promise<void> {
-  if (!nameForm.test(name))
+  if (!namePattern.test(name))
     throw new ConfigError(
       "USAGE",
-      `${JSON.stringify(name)} cannot be a snapshot's name: letters, digits, dots, dashes and underscores, starting with a letter, at most 63 characters`,
+      `${JSON.stringify(name)} is not a valid snapshot name: use letters, digits, dots, dashes and underscores, starting with a letter, at most 63 characters`,
     );
   const { trust, client } = await clientOf(options);
   const newest = await client.newestHead();
   const { height } = options.height === undefined ? newest : await client.head(options.height);
-  const before = (await client.leaves(newest, snapshotsTree)).get(name);
-  if (before !== undefined)
+  const existing = (await client.leaves(newest, snapshotsTree)).get(name);
+  if (existing !== undefined)
     throw new CodedError(
       "CONFLICT",
       `${name} already names a height, and names never change; choose another one`,

@@ -41,7 +41,7 @@ import {
 } from "./reading.ts";
 import { verifyCommand } from "./verify-commands.ts";
 
-/** Verbs for reading trees. */
+/** Commands for reading trees. */
 export function treeCommands(program: Command): void {
   fileCommands(program);
   logCommand(program);
@@ -50,7 +50,7 @@ export function treeCommands(program: Command): void {
   logCommands(program);
 }
 
-/** The verbs among them that list and fetch files. */
+/** The commands that list and fetch files: `ls`, `cat` and `get`. */
 export function fileCommands(program: Command): void {
   lsCommand(program);
   catCommand(program);
@@ -61,7 +61,7 @@ function lsCommand(program: Command): void {
   withReadOptions(
     program
       .command("ls [target]")
-      .description("list a tree or a directory in it; without a target, all trees"),
+      .description("list TREE or TREE/PATH; without a target, list all trees"),
   ).action(async (target: string | undefined, options: ReadOptions) => {
     const { client } = await clientOf(options);
     const head = await headFor(client, options);
@@ -74,14 +74,19 @@ function lsCommand(program: Command): void {
     if (options.output === "json")
       return sayJson({
         height: head.height,
-        entries: entries.map(({ name, entry: e }) => ({ name, ...e })),
+        entries: entries.map(({ name, entry: child }) => ({ name, ...child })),
       });
     sayTable(
       ["type", "size", "sha256", "name"],
-      entries.map(({ name, entry: e }) => {
-        if (e.kind === "directory") return ["dir", "", "", `${name}/`];
-        if (e.kind === "link") return ["link", "", "", `${name} -> ${e.target}`];
-        return [e.executable ? "exec" : "file", bytesText(e.size), e.digest.slice(0, 16), name];
+      entries.map(({ name, entry: child }) => {
+        if (child.kind === "directory") return ["dir", "", "", `${name}/`];
+        if (child.kind === "link") return ["link", "", "", `${name} -> ${child.target}`];
+        return [
+          child.executable ? "exec" : "file",
+          bytesText(child.size),
+          child.digest.slice(0, 16),
+          name,
+        ];
       }),
     );
   });
@@ -89,7 +94,7 @@ function lsCommand(program: Command): void {
 
 function catCommand(program: Command): void {
   withReadOptions(
-    program.command("cat <target>").description("print a file, after verifying all of it"),
+    program.command("cat <target>").description("verify the file at TREE/PATH, and print it"),
   ).action(async (target: string, options: ReadOptions) => {
     const { client } = await clientOf(options);
     const head = await headFor(client, options);
@@ -120,7 +125,7 @@ function getCommand(program: Command): void {
   withReadOptions(
     program
       .command("get <target> [to]")
-      .description("download a tree, a directory or a file, and verify every byte"),
+      .description("download TREE or TREE/PATH, and verify every byte"),
   )
     .option("--delete", "delete local files that are not in the tree")
     .addOption(maxDeleteOption())
@@ -143,14 +148,16 @@ async function get(
   const entry = await client.entry(head, tree, path);
   const isDirectory = entry.kind === "directory";
   const name = path.split("/").at(-1) ?? path;
-  const at = isDirectory
+  const destination = isDirectory
     ? { into: resolve(directory ?? (name || tree)), name }
-    : placeOf(name, directory);
-  const { into } = at;
-  checkPlace(into, target);
-  const leaves = isDirectory ? await client.leavesBelow(entry.root) : new Map([[at.name, entry]]);
-  const others = isDirectory ? await othersIn(into, leaves) : [];
-  if (options.delete === true) await deleteOthers(into, others, options);
+    : fileDestination(name, directory);
+  const { into } = destination;
+  checkDestination(into, target);
+  const leaves = isDirectory
+    ? await client.leavesBelow(entry.root)
+    : new Map([[destination.name, entry]]);
+  const extraneous = isDirectory ? await findExtraneous(into, leaves) : [];
+  if (options.delete === true) await deleteExtraneous(into, extraneous, options);
   const sizes = [...leaves.values()].map((leaf) => (leaf.kind === "file" ? leaf.size : 0));
   const totalBytes = sizes.reduce((sum, size) => sum + size, 0);
   const bar = progressBar("fetch", "bytes");
@@ -158,46 +165,55 @@ async function get(
     directory: into,
     onBytes: (doneBytes) => bar.update(doneBytes, totalBytes),
   }).finally(() => bar.stop());
-  const left = options.delete === true ? { deleted: others } : { kept: others };
+  const extraneousJson = options.delete === true ? { deleted: extraneous } : { kept: extraneous };
   if (options.output === "json")
     return sayJson({
       height: head.height,
       directory: into,
       ...result,
-      ...left,
+      ...extraneousJson,
       refused: client.lies,
     });
   say(
-    `${pc.green("verified")} ${result.files} files of ${target} at height ${head.height} in ${isDirectory ? into : join(into, at.name)} (${result.unchanged} were up to date, ${bytesText(result.bytes)} fetched)`,
+    `${pc.green("verified")} ${result.files} files of ${target} at height ${head.height} in ${isDirectory ? into : join(into, destination.name)} (${result.unchanged} were up to date, ${bytesText(result.bytes)} fetched)`,
   );
-  if (others.length === 0) return;
+  if (extraneous.length === 0) return;
   say(
     options.delete === true
-      ? `deleted ${others.length} files that are not in the tree`
-      : `kept ${others.length} files that are not in the tree (--delete removes them)`,
+      ? `deleted ${extraneous.length} files that are not in the tree`
+      : `kept ${extraneous.length} files that are not in the tree (--delete removes them)`,
   );
 }
 
-function checkPlace(into: string, target: string): void {
+function checkDestination(into: string, target: string): void {
   if (statSync(into, { throwIfNoEntry: false })?.isDirectory() === false)
-    throw new ConfigError("USAGE", `${into} is no directory; name another place for ${target}`);
+    throw new ConfigError(
+      "USAGE",
+      `${into} is not a directory; choose another destination for ${target}`,
+    );
 }
 
 /**
- * Returns the directory and the name for a single file. `to` is a new name for it if it is a file already, or has the name
- * or the ending of the file. Otherwise it is a directory.
+ * Returns the directory and the name for a single file. `to` is the file's new name if it is an existing file, or has
+ * the same name or extension. Otherwise it is a directory.
  */
-function placeOf(name: string, to = "."): { readonly into: string; readonly name: string } {
-  const found = statSync(to, { throwIfNoEntry: false });
-  const isAlike = basename(to) === name || (extname(name) !== "" && extname(to) === extname(name));
-  const isName = found === undefined ? isAlike && !to.endsWith("/") : !found.isDirectory();
+function fileDestination(name: string, to = "."): { readonly into: string; readonly name: string } {
+  const stats = statSync(to, { throwIfNoEntry: false });
+  const looksLikeFile =
+    basename(to) === name || (extname(name) !== "" && extname(to) === extname(name));
+  const isName = stats === undefined ? looksLikeFile && !to.endsWith("/") : !stats.isDirectory();
   const isDirectory = !isName;
-  const at = resolve(to);
-  return isDirectory ? { into: at, name } : { into: dirname(at), name: basename(at) };
+  const absolute = resolve(to);
+  return isDirectory
+    ? { into: absolute, name }
+    : { into: dirname(absolute), name: basename(absolute) };
 }
 
 /** Returns the files in a directory that are not in the tree, without those of unfinished downloads. */
-async function othersIn(directory: string, leaves: ReadonlyMap<string, Leaf>): Promise<string[]> {
+async function findExtraneous(
+  directory: string,
+  leaves: ReadonlyMap<string, Leaf>,
+): Promise<string[]> {
   if (!existsSync(directory)) return [];
   const { paths, unreadable } = await walkLocal(directory);
   for (const path of unreadable)
@@ -205,20 +221,20 @@ async function othersIn(directory: string, leaves: ReadonlyMap<string, Leaf>): P
   return paths.filter((path) => !leaves.has(path) && !isUnfinished(path)).sort();
 }
 
-/** Deletes files that are not in the tree. Call it before fetching: they may be in the way of the tree's paths. */
-async function deleteOthers(
+/** Deletes files that are not in the tree. Call it before fetching, since they may occupy paths of the tree. */
+async function deleteExtraneous(
   directory: string,
-  others: readonly string[],
+  extraneous: readonly string[],
   options: GetOptions,
 ): Promise<void> {
-  if (others.length === 0) return;
+  if (extraneous.length === 0) return;
   const { paths } = await walkLocal(directory);
-  const of = { of: paths.length, where: directory, share: options.maxDelete };
-  refuseMassDeletion(others.length, of);
-  for (const path of others) await rm(join(directory, path));
+  const limit = { of: paths.length, where: directory, share: options.maxDelete };
+  refuseMassDeletion(extraneous.length, limit);
+  for (const path of extraneous) await rm(join(directory, path));
   // Removes the directories that are empty now, innermost first.
-  const above = new Set(others.flatMap(directoriesAbove));
-  for (const path of [...above].sort().reverse())
+  const parents = new Set(extraneous.flatMap(directoriesAbove));
+  for (const path of [...parents].sort().reverse())
     await rmdir(join(directory, path)).catch(() => undefined);
 }
 
@@ -234,22 +250,24 @@ function logCommand(program: Command): void {
     withTrust(
       program
         .command("log [tree]")
-        .summary("append and read ordered messages; without either, list what was published when")
-        .description("list what was published when, newest first"),
+        .summary(
+          "show the history of published updates; log append and log tail handle ordered messages",
+        )
+        .description("show the history of published updates, newest first"),
     ),
   )
     .option("-n, --number <n>", "how many heights to list", heightFlag, 20)
-    .action(async (typed: string | undefined, options: CommonOptions & { number: number }) => {
-      const tree = typed?.replace(/^\/+|\/+$/g, "") || undefined;
+    .action(async (argument: string | undefined, options: CommonOptions & { number: number }) => {
+      const tree = argument?.replace(/^\/+|\/+$/g, "") || undefined;
       const trust = await trustOf(options);
       const query = `limit=${options.number}${tree === undefined ? "" : `&tree=${encodeURIComponent(tree)}`}`;
-      const { server, answer: heights } = await askAny(serversOf(options, trust), (one, signal) =>
-        heightsOf(`${one}/.smalti/v1/heights?${query}`, options.number, signal),
+      const { server, answer: heights } = await askAny(serversOf(options, trust), (url, signal) =>
+        fetchHeights(`${url}/.smalti/v1/heights?${query}`, options.number, signal),
       );
       if (options.output === "json") return sayJson({ server, heights });
       if (heights.length === 0 && tree !== undefined)
         throw new AbsentError(
-          `nothing was ever published in a tree ${tree}; for messages, see: smalti log append, smalti log tail`,
+          `nothing has been published in tree ${tree}; for messages, see: smalti log append, smalti log tail`,
         );
       sayTable(
         ["height", "when", "tree", "update"],
@@ -264,21 +282,21 @@ function logCommand(program: Command): void {
   return void log;
 }
 
-/** Most requests for one listing: a host says where to continue, and a lying one could do so for ever. */
-const heightAnswersMax = 1000;
+/** Maximum number of pages for one listing. A dishonest host could return continuation cursors forever. */
+const heightPagesMax = 1000;
 
-/** Lists heights with several requests: a host scans ten thousand heights for each, and says where to continue. */
-async function heightsOf(url: string, count: number, signal: AbortSignal): Promise<HeightRow[]> {
+/** Fetches the list of heights page by page: a host scans ten thousand heights per request, and returns a cursor. */
+async function fetchHeights(url: string, count: number, signal: AbortSignal): Promise<HeightRow[]> {
   const heights: HeightRow[] = [];
   let below: number | undefined;
-  for (let answers = 0; answers < heightAnswersMax && heights.length < count; answers++) {
+  for (let pages = 0; pages < heightPagesMax && heights.length < count; pages++) {
     const more = below === undefined ? "" : `&below=${below}`;
-    const answer = await askJson<{ heights: HeightRow[]; next?: number }>(`${url}${more}`, {
+    const response = await askJson<{ heights: HeightRow[]; next?: number }>(`${url}${more}`, {
       signal,
     });
-    heights.push(...answer.heights);
-    const isLower = below === undefined || (answer.next ?? 0) < below;
-    below = isLower ? answer.next : undefined;
+    heights.push(...response.heights);
+    const isLower = below === undefined || (response.next ?? 0) < below;
+    below = isLower ? response.next : undefined;
     if (below === undefined) break;
   }
   return heights.slice(0, count);
@@ -289,9 +307,7 @@ function diffCommand(program: Command): void {
     withTrust(
       program
         .command("diff <tree> <a> [b]")
-        .description(
-          "list what changed in a tree between two heights; without b, up to the newest",
-        ),
+        .description("list the changes in a tree from height a to height b (default: the newest)"),
     ),
   ).action(diff);
 }

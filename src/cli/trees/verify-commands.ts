@@ -115,8 +115,8 @@ async function verifyDirectory(
       differences,
     });
   if (differences.length > 0) {
-    const words = { A: "not in the tree", M: "differs", D: "missing locally" } as const;
-    for (const { kind, path } of differences.slice(0, 50)) note(`${pc.red(words[kind])}  ${path}`);
+    const labels = { A: "not in the tree", M: "differs", D: "missing locally" } as const;
+    for (const { kind, path } of differences.slice(0, 50)) note(`${pc.red(labels[kind])}  ${path}`);
     throw new CodedError(
       "TREE_DIFFERS",
       `${directory} differs from ${tree} at height ${head.height} in ${differences.length} paths`,
