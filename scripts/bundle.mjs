@@ -77,6 +77,19 @@ const required = {
   },
 };
 
+/** Removes the loaders from the command table. `main.js` needs only its help texts, and must bundle no command. */
+const withoutLoaders = {
+  name: "without-loaders",
+  setup({ onLoad }) {
+    onLoad({ filter: /[\\/]cli[\\/]command-table\.js$/ }, ({ path }) => {
+      const loader = /load: async \(\) =>\s*\(await import\("[^"]+"\)\)\.[\w()]+,/g;
+      const contents = readFileSync(path, "utf8").replace(loader, "");
+      if (contents.includes("import(")) throw new Error(`${path} has a loader of an unknown form`);
+      return { contents, loader: "js" };
+    });
+  },
+};
+
 const shared = {
   absWorkingDir: root,
   bundle: true,
@@ -125,6 +138,7 @@ await build({
   ...forNode,
   entryPoints: ["dist/src/cli/main.js"],
   external: ["./run*"],
+  plugins: [withoutLoaders],
   banner: {},
 });
 await build({

@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { Command, Help } from "commander";
 import remarkMan from "remark-man";
 import { unified } from "unified";
-import { verbModules } from "../dist/src/cli/verbs.js";
+import { allCommands } from "../dist/src/cli/command-table.js";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const help = new Help();
@@ -83,7 +83,7 @@ function exitCodes() {
  */
 export async function manPage({ version, date }) {
   const program = new Command("smalti");
-  for (const { load } of verbModules) (await load())(program);
+  for (const { load } of allCommands) (await load())(program);
   const commands = runnable(program);
   const common = commonOptions(commands);
   const children = [

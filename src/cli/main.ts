@@ -1,9 +1,21 @@
 #!/usr/bin/env node
+/**
+ * The `smalti` command line. Read `command-table.ts` first: it lists every command with its module. A new command needs its
+ * own file and one row there. `run.ts` loads and runs a command, `help.ts` formats `--help`, and `failure.ts` prints errors.
+ *
+ * - `trees/`: publishing, importing, reading and embargoes.
+ * - `hosts/`: creating, running and maintaining a host; the genesis; the demo.
+ * - `members/`: publishers' rights, the committee, epochs, upgrades, refounding, splits and quorum analysis.
+ * - `threshold-keys/`: `smalti key`. `messages/`: the ordered broadcast and registers.
+ * - `diagnostics/`: `check`, `why` and `clock`. `proofs/`: proofs, audits, evidence and the console.
+ * - `tools/`: shell completion, the conformance test and the simulator. `lib/`: shared options, output and exit codes.
+ */
+
 // These imports bypass index.ts, which would load the whole module.
 import { version } from "../app/host/config/version.ts";
 import { optimiseLater } from "./cold-code.ts";
+import { helpText } from "./help.ts";
 import { exitCodes } from "./lib/exit-codes.ts";
-import { helpText } from "./overview.ts";
 
 // Without a listener, Node opens its debugger on this signal, and any local user could read the keys through it.
 process.on("SIGUSR1", () => undefined);

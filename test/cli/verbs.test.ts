@@ -3,51 +3,43 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Command, Help } from "commander";
-import { addOverview, helpText, overview } from "../../src/cli/overview.ts";
+import { allCommands, commandFor, commandTable } from "../../src/cli/command-table.ts";
+import { addHelp, helpText } from "../../src/cli/help.ts";
 import { delaysOf } from "../../src/cli/trees/import-command.ts";
-import { moduleFor, verbModules } from "../../src/cli/verbs.ts";
 import { cliPage } from "../support/cli-page.ts";
 
-async function programOf(rooms = verbModules): Promise<Command> {
+async function programOf(commands = allCommands): Promise<Command> {
   const program = new Command("smalti").exitOverride();
-  for (const { load } of rooms) (await load())(program);
+  for (const { load } of commands) (await load())(program);
   return program;
 }
 
-test("each room of commands defines exactly the verbs that the list gives it", async () => {
-  for (const room of verbModules) {
-    const program = await programOf([room]);
-    assert.deepEqual(
-      program.commands.map((command) => command.name()),
-      room.verbs,
-    );
+test("each row of the table defines exactly one command, with the row's usage and description", async () => {
+  const help = new Help();
+  for (const row of allCommands) {
+    const defined = (await programOf([row])).commands.map((command) => ({
+      usage: help.subcommandTerm(command).replace(" [options]", ""),
+      description: help.subcommandDescription(command),
+    }));
+    assert.deepEqual(defined, [{ usage: row.usage, description: row.description }]);
   }
 });
 
-test("a verb loads only its own room, and help and wrong words load none", () => {
+test("a command loads only its own row, and the help and unknown commands load none", () => {
   for (const args of [
     ["evidence", "ls"],
     ["help", "evidence"],
     ["--", "evidence"],
   ])
-    assert.deepEqual(moduleFor(args)?.verbs, ["opinion", "evidence"]);
+    assert.equal(commandFor(args)?.name, "evidence");
   for (const args of [["--help"], ["help"], ["nosuch"], []])
-    assert.equal(moduleFor(args), undefined);
+    assert.equal(commandFor(args), undefined);
 });
 
-test("the overview has every verb with the arguments and the text of its definition", async () => {
-  const help = new Help();
-  const told = (program: Command): string[] =>
-    program.commands
-      .map((verb) => {
-        const term = help.subcommandTerm(verb).replace(" [options]", "");
-        return `${term}: ${help.subcommandDescription(verb)}`;
-      })
-      .sort();
-  const listed = overview.flatMap(({ verbs }) =>
-    Object.entries(verbs).map((row) => row.join(": ")),
-  );
-  assert.deepEqual(listed.sort(), told(await programOf()), "src/cli/overview.ts needs a line");
+test("the help starts with the everyday commands, and lists the advanced ones last", () => {
+  const names = [...helpText(1000).matchAll(/^ {2}([a-z-]+)/gm)].map(([, name]) => name);
+  assert.deepEqual(names.slice(0, 6), ["publish", "get", "ls", "import", "start", "status"]);
+  assert.match(helpText(1000), /\nAdvanced:\n {2}ref .*\n( {2}.*\n)* {2}simulate .*\n\nOptions:/);
 });
 
 test("the help fits the terminal, and loses no word at any width", () => {
@@ -66,7 +58,7 @@ test("the help fits the terminal, and loses no word at any width", () => {
 
 test("the parser of arguments shows the same help", () => {
   const program = new Command("smalti");
-  addOverview(program);
+  addHelp(program);
   assert.equal(
     program.configureOutput({ getOutHelpWidth: () => 90 }).helpInformation(),
     helpText(90),
@@ -75,7 +67,7 @@ test("the parser of arguments shows the same help", () => {
 
 test("docs/reference/cli.md has every command and option, with the text of the help", async () => {
   const path = fileURLToPath(new URL("../../../docs/reference/cli.md", import.meta.url));
-  const page = cliPage(await programOf(), overview, readFileSync(path, "utf8"));
+  const page = cliPage(await programOf(), commandTable, readFileSync(path, "utf8"));
   if (process.env["UPDATE"] === "1") writeFileSync(path, page);
   const lines = readFileSync(path, "utf8").split("\n");
   const other = page.split("\n").find((line, i) => line !== lines[i]);

@@ -3,7 +3,7 @@
 // A number is a seed, or with --past the place of a walk that once failed. Without any, they run from --first on.
 import "./install.ts";
 import { parseArgs } from "node:util";
-import { verbModules } from "../../src/cli/verbs.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { past } from "../walk/past.ts";
 import { report, type Walk, type WalkFailure, walkOf } from "../walk/walk.ts";
 import type { Outcome } from "../walk/walks.ts";
@@ -34,7 +34,7 @@ function* chosen(): Generator<readonly [number, Walk]> {
 
 // Loading a module takes real time, in which the simulated one would go on.
 await Promise.all([
-  ...verbModules.map(({ load }) => load()),
+  ...allCommands.map(({ load }) => load()),
   import("../../src/app/shared/import/index.ts"),
   import("../../src/cli/failure.ts"),
   import("../../testing/faults/index.ts"),

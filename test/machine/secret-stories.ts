@@ -5,7 +5,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { blockKeysIn } from "../../src/app/host/committee/index.ts";
-import { verbModules } from "../../src/cli/verbs.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { type Digest, defined } from "../../src/core/base/index.ts";
 import { signJointWord } from "../../src/core/mirror/threshold/messages.ts";
 import { numberProofBytes } from "../../src/core/secret/index.ts";
@@ -179,7 +179,7 @@ const stories = { unsignableRelease, refounding, complaint };
 const name = process.argv[2] as keyof typeof stories;
 
 // Loading a module takes real time, in which the simulated one would go on.
-await Promise.all([...verbModules.map(({ load }) => load()), import("../../src/cli/failure.ts")]);
+await Promise.all([...allCommands.map(({ load }) => load()), import("../../src/cli/failure.ts")]);
 const failure = await simulated.play(1, async () => {
   const version = name === "complaint" ? { protocol: 1 } : {};
   const world = await World.start({ seed: 1, consensus: "dag", ...version }, simulated);

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { Appender, BroadcastReader } from "../../src/app/client/broadcast/index.ts";
 import { EpochTrust, fetchSkips } from "../../src/app/client/trees/index.ts";
 import { Archive } from "../../src/app/host/store/index.ts";
-import { verbModules } from "../../src/cli/verbs.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import { type LogLeaf, signAppend, stateKeys } from "../../src/core/mirror/index.ts";
 import { Ledger } from "../../src/core/mirror/ledger.ts";
@@ -17,7 +17,7 @@ import { simulated } from "./ground.ts";
 
 // Loading a module takes real time, in which the simulated one would go on.
 await Promise.all([
-  ...verbModules.map(({ load }) => load()),
+  ...allCommands.map(({ load }) => load()),
   import("../../src/app/shared/import/index.ts"),
   import("../../src/cli/failure.ts"),
   import("../../testing/faults/index.ts"),

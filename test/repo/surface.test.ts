@@ -10,8 +10,8 @@ import { openAdmin } from "../../src/app/host/node/admin.ts";
 import { openGateway } from "../../src/app/host/node/http.ts";
 import { createMetrics } from "../../src/app/host/telemetry/index.ts";
 import { formatGenesis } from "../../src/app/shared/genesis/index.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { exitCodeOf } from "../../src/cli/lib/output.ts";
-import { verbModules } from "../../src/cli/verbs.ts";
 import { createKeyFile } from "../../src/io/files/index.ts";
 import { jsonOutputSurface } from "../support/json-surface.ts";
 import { librarySurface } from "../support/library-surface.ts";
@@ -72,7 +72,7 @@ async function routes(): Promise<Surface> {
 
 async function commands(): Promise<Surface> {
   const program = new Command("smalti");
-  for (const { load } of verbModules) (await load())(program);
+  for (const { load } of allCommands) (await load())(program);
   const codes = readFileSync(join(root, "docs/reference/errors.md"), "utf8").matchAll(
     /`([A-Z][A-Z0-9_]+)`/g,
   );

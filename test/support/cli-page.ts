@@ -24,15 +24,14 @@ function tableOf(options: readonly Option[]): string {
   return ["| option | meaning |", "|---|---|", ...rows].join("\n");
 }
 
-/** Verbs under one heading of the help. */
-interface Group {
+/** The commands under one heading of the help. */
+interface CommandGroup {
   readonly heading: string;
-  /** Verb with its arguments → description. */
-  readonly verbs: Readonly<Record<string, string>>;
+  readonly commands: readonly { readonly usage: string }[];
 }
 
-function linksOf({ heading, verbs }: Group): string {
-  const names = Object.keys(verbs).map((usage) => usage.replace(/ .*/, ""));
+function linksOf({ heading, commands }: CommandGroup): string {
+  const names = commands.map(({ usage }) => usage.replace(/ .*/, ""));
   return `- **${heading}**: ${names.map((name) => `[${name}](#${name})`).join(" · ")}`;
 }
 
@@ -70,7 +69,7 @@ function notesIn(page: string): ReadonlyMap<string, readonly string[]> {
 /**
  * Returns the reference of the command line: generated definitions, and all text of the page that was written by hand.
  */
-export function cliPage(program: Command, groups: readonly Group[], page: string): string {
+export function cliPage(program: Command, groups: readonly CommandGroup[], page: string): string {
   const heading = "\n## Commands\n";
   const [written = "", generated = ""] = page.split(heading);
   const notes = notesIn(generated);

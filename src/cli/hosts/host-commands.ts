@@ -22,9 +22,6 @@ import { withRules } from "../lib/protocol-flag.ts";
 import { natural } from "../trees/reading.ts";
 import { surviveHangup } from "./hangup.ts";
 import { steerHeapGrowth } from "./heap-growth.ts";
-import { initCommands } from "./init-commands.ts";
-import { keysCommands } from "./keys-commands.ts";
-import { statusCommand } from "./status-command.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 import { refuseUnreachable, ruleOf } from "./write-genesis.ts";
 
@@ -38,14 +35,8 @@ function collect(value: string, previous: readonly string[] = []): readonly stri
   return [...previous, value];
 }
 
-/** Commands for host operators. */
-export function hostCommands(program: Command): void {
-  testnetCommand(program);
-  initCommands(program);
-  startCommand(program);
-  statusCommand(program);
-  keysCommands(program);
-  configCommands(program);
+/** `smalti show-node-id`: prints the host's public node key. */
+export function showNodeIdCommand(program: Command): void {
   withOutput(
     withHome(program.command("show-node-id").description("print this host's public node key")),
   ).action(async (options: CommonOptions) => {
@@ -58,7 +49,8 @@ export function hostCommands(program: Command): void {
   });
 }
 
-function testnetCommand(program: Command): void {
+/** `smalti testnet`: creates the home directories of a network on this machine. */
+export function testnetCommand(program: Command): void {
   withRules(program.command("testnet"))
     .description("create a test network on this machine: home directories, keys and genesis")
     .option("--writers <n>", "number of writers (4 tolerate one Byzantine fault)", writersFlag, 4)
@@ -130,7 +122,8 @@ function parseByzantineHost(text: string): [string, Lie] {
   );
 }
 
-function startCommand(program: Command): void {
+/** `smalti start`: runs a host. */
+export function startCommand(program: Command): void {
   withHome(
     program
       .command("start")
@@ -172,7 +165,8 @@ async function faultyPorts(home: string): Promise<Outside | undefined> {
   return lyingOutside(lie, home);
 }
 
-function configCommands(program: Command): void {
+/** `smalti config`: validates or shows a host's configuration. */
+export function configCommands(program: Command): void {
   const config = program.command("config").description("validate or show a host's configuration");
   withOutput(
     withHome(

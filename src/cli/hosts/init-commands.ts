@@ -25,16 +25,10 @@ import {
 } from "../lib/context.ts";
 import { note, say, sayJson } from "../lib/output.ts";
 import { type Labelled, labelFlag } from "../members/change.ts";
-import { genesisCommand } from "./genesis-commands.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
-/** Commands that create a host and a network: `init` and `genesis`. */
-export function initCommands(program: Command): void {
-  initCommand(program);
-  genesisCommand(program);
-}
-
-function initCommand(program: Command): void {
+/** `smalti init`: creates a host's home directory. */
+export function initCommand(program: Command): void {
   withOutput(
     withHome(
       program

@@ -38,7 +38,7 @@ import { requestIn } from "./join-request.ts";
 import { refoundCommand } from "./refound-commands.ts";
 import { protocolOverview, upgradeCommand } from "./upgrade-command.ts";
 
-/** Commands for the committee and its epochs: `member` and `epoch`. */
+/** `smalti member`: lists and changes the committee. */
 export function memberCommands(program: Command): void {
   const member = program.command("member").description("list, add, remove and replace the writers");
   withOutput(
@@ -55,7 +55,6 @@ export function memberCommands(program: Command): void {
     withTrust(member.command("history").description("list the committees of all epochs")),
   ).action(history);
   changeCommands(member);
-  epochCommands(program);
 }
 
 function changeCommands(member: Command): void {
@@ -235,7 +234,8 @@ async function history(options: CommonOptions): Promise<void> {
 
 // ── epochs ──
 
-function epochCommands(program: Command): void {
+/** `smalti epoch`: shows, ends and configures epochs. */
+export function epochCommands(program: Command): void {
   const epoch = program
     .command("epoch")
     .description("show and manage epochs, the periods in which the set of writers is fixed");

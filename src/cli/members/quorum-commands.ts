@@ -26,7 +26,7 @@ interface ShowOptions extends CommonOptions {
   readonly down: number;
 }
 
-/** `smalti quorum` and `smalti mirrors`: how many hosts to query if some of them may be Byzantine. */
+/** `smalti quorum`: how many hosts to query if some of them may be Byzantine. */
 export function quorumCommands(program: Command): void {
   const quorum = program.command("quorum").description("analyse Byzantine quorum systems");
   withOutput(
@@ -49,6 +49,10 @@ export function quorumCommands(program: Command): void {
     )
     .option("--down <probability>", "probability that a member is down", probabilityFlag, 0.05)
     .action(show);
+}
+
+/** `smalti mirrors`: polls a quorum of mirrors, whose responses are not signed. */
+export function mirrorsCommands(program: Command): void {
   const mirrors = program
     .command("mirrors")
     .description("poll the network's mirrors for the height that they serve");

@@ -35,8 +35,8 @@ import {
 import { bytesText, exitCodes, note, say, sayJson, sayTable } from "../lib/output.ts";
 import { decideWith, newestTrust } from "../members/change.ts";
 
-/** Commands for the hosts' opinions of one another, and for proofs of misbehaviour. */
-export function accountabilityCommands(program: Command): void {
+/** `smalti opinion`: the hosts' opinions of one another, which are the output of their failure detectors. */
+export function opinionCommands(program: Command): void {
   const opinion = program
     .command("opinion")
     .description(
@@ -69,10 +69,10 @@ export function accountabilityCommands(program: Command): void {
     .requiredOption("--why <reason>", "reason for the pardon, which is recorded permanently")
     .option("--key <file>", "key file of the administrator")
     .action(appeal);
-  evidenceCommands(program);
 }
 
-function evidenceCommands(program: Command): void {
+/** `smalti evidence`: proofs of misbehaviour. */
+export function evidenceCommands(program: Command): void {
   const evidence = program
     .command("evidence")
     .description("list, verify and submit proofs that a host misbehaved");

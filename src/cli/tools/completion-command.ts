@@ -2,8 +2,9 @@ import complete from "@bomb.sh/tab/commander";
 import { Argument, type Command } from "commander";
 import { say } from "../lib/output.ts";
 
-interface VerbModule {
-  readonly verbs: readonly string[];
+/** A row of the command table. The table passes its rows in, since importing it here would be a cycle. */
+interface TopLevelCommand {
+  readonly name: string;
   readonly load: () => Promise<(program: Command) => void>;
 }
 
@@ -50,22 +51,24 @@ const ownName = "completion";
  */
 async function define(
   program: Command,
-  modules: readonly VerbModule[],
+  commands: readonly TopLevelCommand[],
   { words, isDescribed }: { readonly words: readonly string[]; readonly isDescribed: boolean },
 ): Promise<void> {
   const [word = "", ...more] = words;
   const matches = (name: string): boolean =>
     more.length > 0 ? name === word : name.startsWith(word);
-  for (const { verbs, load } of modules) {
-    if (verbs.includes(ownName) || !verbs.some(matches)) continue;
+  for (const { name, load } of commands) {
+    if (name === ownName || !matches(name)) continue;
     // Loading all modules takes longer than everything else.
     if (more.length > 0 || isDescribed) (await load())(program);
-    else for (const name of verbs) program.command(name);
+    else program.command(name);
   }
 }
 
-/** `smalti completion`, which completes the commands of all modules. */
-export function completionCommand(modules: readonly VerbModule[]): (program: Command) => void {
+/** `smalti completion`, which completes these commands. */
+export function completionCommand(
+  commands: readonly TopLevelCommand[],
+): (program: Command) => void {
   return (program) => {
     program
       .command(ownName)
@@ -77,7 +80,7 @@ export function completionCommand(modules: readonly VerbModule[]): (program: Com
       )
       .action(async (shell: keyof typeof scripts, words: readonly string[]) => {
         if (words.length === 0) return say(scripts[shell]);
-        await define(program, modules, { words, isDescribed: shell !== "bash" });
+        await define(program, commands, { words, isDescribed: shell !== "bash" });
         const completion = complete(program);
         // The library adds a command of its own, which this one replaces.
         completion.commands.delete("complete");

@@ -46,7 +46,6 @@ import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-key
 import { progressBar } from "../lib/progress.ts";
 import { withTemporary } from "../lib/temporary.ts";
 import { futureTime } from "../lib/time-flag.ts";
-import { publisherCommands } from "../members/publisher-commands.ts";
 import { Omissions } from "./omissions.ts";
 import {
   nothingToDo,
@@ -58,12 +57,6 @@ import {
 } from "./publish-report.ts";
 import { withoutSignatures } from "./signatures.ts";
 import { tellWhyItWaits } from "./waiting-notes.ts";
-
-/** Commands for publishers and administrators. */
-export function publishCommands(program: Command): void {
-  publishCommand(program);
-  publisherCommands(program);
-}
 
 export interface PublishFlags extends CommonOptions, PrivateKeysFlag {
   readonly dryRun?: boolean;
@@ -78,6 +71,7 @@ export interface PublishFlags extends CommonOptions, PrivateKeysFlag {
   readonly embargo?: number;
 }
 
+/** `smalti publish`: publishes a directory as a tree. */
 export function publishCommand(program: Command): void {
   withOutput(
     withTrust(

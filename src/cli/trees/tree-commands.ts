@@ -39,16 +39,6 @@ import {
   splitTarget,
   withReadOptions,
 } from "./reading.ts";
-import { verifyCommand } from "./verify-commands.ts";
-
-/** Commands for reading trees. */
-export function treeCommands(program: Command): void {
-  fileCommands(program);
-  logCommand(program);
-  diffCommand(program);
-  verifyCommand(program);
-  logCommands(program);
-}
 
 /** The commands that list and fetch files: `ls`, `cat` and `get`. */
 export function fileCommands(program: Command): void {
@@ -57,7 +47,8 @@ export function fileCommands(program: Command): void {
   getCommand(program);
 }
 
-function lsCommand(program: Command): void {
+/** `smalti ls`: lists trees, or a directory in one. */
+export function lsCommand(program: Command): void {
   withReadOptions(
     program
       .command("ls [target]")
@@ -92,7 +83,8 @@ function lsCommand(program: Command): void {
   });
 }
 
-function catCommand(program: Command): void {
+/** `smalti cat`: prints a verified file. */
+export function catCommand(program: Command): void {
   withReadOptions(
     program.command("cat <target>").description("verify the file at TREE/PATH, and print it"),
   ).action(async (target: string, options: ReadOptions) => {
@@ -121,7 +113,8 @@ async function catLarge(
   }
 }
 
-function getCommand(program: Command): void {
+/** `smalti get`: downloads and verifies files. */
+export function getCommand(program: Command): void {
   withReadOptions(
     program
       .command("get <target> [to]")
@@ -245,8 +238,9 @@ interface HeightRow {
   readonly update: string;
 }
 
-function logCommand(program: Command): void {
-  const log = withOutput(
+/** `smalti log`: lists published updates, and has the subcommands for ordered messages. */
+export function logCommand(program: Command): void {
+  withOutput(
     withTrust(
       program
         .command("log [tree]")
@@ -279,7 +273,7 @@ function logCommand(program: Command): void {
         ]),
       );
     });
-  return void log;
+  logCommands(program);
 }
 
 /** Maximum number of pages for one listing. A dishonest host could return continuation cursors forever. */
@@ -302,7 +296,8 @@ async function fetchHeights(url: string, count: number, signal: AbortSignal): Pr
   return heights.slice(0, count);
 }
 
-function diffCommand(program: Command): void {
+/** `smalti diff`: lists the changes between two heights. */
+export function diffCommand(program: Command): void {
   withOutput(
     withTrust(
       program

@@ -6,9 +6,9 @@ import { after, before, beforeEach, describe, test } from "node:test";
 import { Command } from "commander";
 import { ForkError } from "../../../src/app/client/trees/index.ts";
 import { formatGenesis, withSplit } from "../../../src/app/shared/genesis/index.ts";
+import { commandFor } from "../../../src/cli/command-table.ts";
 import { keepEvidence } from "../../../src/cli/lib/context.ts";
 import { admit, heightsAfter } from "../../../src/cli/members/rejoin.ts";
-import { moduleFor } from "../../../src/cli/verbs.ts";
 import { encodeEvidence, evidenceId } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest, toBase64 } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
@@ -69,7 +69,7 @@ describe("commands that query lying servers", () => {
     const where = ["--home", directory, "--genesis", genesis, "--state", join(directory, "state")];
     return printed(async () => {
       const program = new Command().exitOverride().enablePositionalOptions();
-      (await moduleFor(args)?.load())?.(program);
+      (await commandFor(args)?.load())?.(program);
       await program.parseAsync([...args, ...where], { from: "user" });
     });
   }

@@ -30,11 +30,11 @@ describe("the first words that somebody types", () => {
       });
     });
 
-  test("the help lists verbs under headings, the first steps first", async () => {
+  test("the help lists commands under headings, the everyday ones first", async () => {
     const { code, stdout } = await smalti(["--help"]);
     assert.equal(code, 0);
     const headings = stdout.match(/^[A-Z].*:$/gm);
-    assert.deepEqual(headings?.slice(0, 3), ["Options:", "Hosts:", "Trees:"]);
+    assert.deepEqual(headings?.slice(0, 3), ["Everyday commands:", "Trees:", "Hosts:"]);
     assert.match(stdout, /^Hosts:\n {2}demo .*/m);
     const plain = await smalti([]);
     assert.deepEqual([plain.code, plain.stderr], [2, stdout], "without a verb, the help too");

@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { verbModules } from "../../../src/cli/verbs.ts";
+import { allCommands } from "../../../src/cli/command-table.ts";
 import { signPolicy } from "../../../src/core/mirror/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
@@ -218,7 +218,7 @@ describe("hostile names on terminals and pages", () => {
       }
     assert.match(shown.get("ls") ?? "", /gnp\.exe/, "ls shows the names");
     assert.match(shown.get("publisher") ?? "", /evil/);
-    const known = verbModules.flatMap(({ verbs }) => verbs);
+    const known = allCommands.map(({ name }) => name);
     assert.deepEqual(
       known.filter((verb) => !shown.has(verb) && !others.includes(verb)),
       [],
