@@ -53,7 +53,7 @@ function commonOptions(commands) {
 
 function commandNodes(command, common) {
   const keys = new Set(common.map(keyOf));
-  const own = command.options.filter((option) => !keys.has(keyOf(option)));
+  const own = command.options.filter((option) => !keys.has(keyOf(option)) && !option.hidden);
   const shared = command.options.filter((option) => keys.has(keyOf(option)));
   const names = shared.map(({ long }) => long).join(", ");
   const description = sentence(command.description());

@@ -84,6 +84,30 @@ test("a default value in the help means the same when it is typed", async () => 
   check(await programOf());
 });
 
+for (const [path, args, defaultS] of [
+  [["import"], ["dir", "from", "tree"], 30],
+  [["key", "sign"], ["name"], undefined],
+] as const)
+  test(`${path.join(" ")} takes --timeout, and --patience as its hidden alias`, async () => {
+    const parse = async (...flags: string[]): Promise<Command> => {
+      const program = await programOf();
+      let command: Command | undefined = program;
+      for (const name of path) command = command?.commands.find((child) => child.name() === name);
+      assert.ok(command !== undefined);
+      command.action(() => undefined);
+      await program.parseAsync([...path, ...args, ...flags], { from: "user" });
+      return command;
+    };
+    assert.equal((await parse()).getOptionValue("timeout"), defaultS);
+    for (const flag of ["--timeout", "--patience"]) {
+      assert.equal((await parse(flag, "2m")).getOptionValue("timeout"), 120);
+      await assert.rejects(parse(flag, "soon"), { code: "USAGE" });
+    }
+    const help = (await parse()).helpInformation();
+    assert.match(help, /--timeout/);
+    assert.doesNotMatch(help, /--patience/);
+  });
+
 test("an adversary that the algorithm does not have is a usage error", async () => {
   const program = await programOf();
   const args = ["simulate", "--consensus", "pbft", "--adversary", "mutator"];

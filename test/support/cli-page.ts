@@ -45,7 +45,7 @@ function definitionOf(command: Command, common: readonly Option[]): readonly str
       return flags === option.flags && description === option.description;
     });
   const taken = command.options.filter(isCommon);
-  const own = command.options.filter((option) => !isCommon(option));
+  const own = command.options.filter((option) => !isCommon(option) && !option.hidden);
   const term = help.subcommandTerm(command).replace(" [options]", "").slice(command.name().length);
   const names = taken.map(({ long }) => `\`${long}\``).join(", ");
   const which = taken.length === common.length ? "" : ` Common options: ${names || "none"}.`;

@@ -13,15 +13,9 @@ import {
   signatureForms,
 } from "../../core/mirror/index.ts";
 import { readForeignSecret } from "../../io/files/index.ts";
-import {
-  type CommonOptions,
-  clientOf,
-  secondsFlag,
-  serversOf,
-  withOutput,
-  withTrust,
-} from "../lib/context.ts";
+import { type CommonOptions, clientOf, serversOf, withOutput, withTrust } from "../lib/context.ts";
 import { note, say, sayJson } from "../lib/output.ts";
+import { addTimeoutOption } from "../lib/timeout-flag.ts";
 import {
   type DeciderOptions,
   decideChange,
@@ -65,7 +59,7 @@ export function keyCommands(program: Command): void {
   )
     .addOption(absentOption())
     .action(importKey);
-  withSigners(
+  const signCommand = withSigners(
     key
       .command("sign <name> [patterns...]")
       .description(
@@ -79,15 +73,11 @@ export function keyCommands(program: Command): void {
       natural,
     )
     .option(
-      "--patience <time>",
-      "publish an update unsigned if signing takes longer than this",
-      secondsFlag,
-    )
-    .option(
       "--log",
       "sign the checkpoints of the transparency log, for external monitors and witnesses",
     )
     .action(sign);
+  addTimeoutOption(signCommand, "publish an update unsigned if signing takes longer than this");
   withSigners(
     key
       .command("unsign <name> [patterns...]")

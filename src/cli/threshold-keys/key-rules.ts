@@ -13,7 +13,7 @@ import {
 export interface Terms {
   readonly as?: SignatureForm;
   readonly days?: number;
-  readonly patience?: number;
+  readonly timeout?: number;
 }
 
 /** Formats a stored signing rule for display. */
@@ -53,12 +53,12 @@ function checkTerms(
     name,
     path,
     days,
-    patience,
+    timeout,
   }: {
     readonly name: string;
     readonly path: readonly string[];
     readonly days: number | undefined;
-    readonly patience: number | undefined;
+    readonly timeout: number | undefined;
   },
 ): void {
   if (days !== undefined && !(form === "openpgp" && path.at(-1) === "Release"))
@@ -68,10 +68,10 @@ function checkTerms(
       "USAGE",
       "--days takes 2 to 999: the writers renew signatures once a day",
     );
-  if (patience !== undefined && !(patience >= 1 && patience < updateExpiryS))
+  if (timeout !== undefined && !(timeout >= 1 && timeout < updateExpiryS))
     throw new ConfigError(
       "USAGE",
-      "--patience takes 1s to 23h: a pending update expires after a day",
+      "--timeout takes 1s to 23h: a pending update expires after a day",
     );
   if (form === "note" && name.includes("+"))
     throw new ConfigError(
@@ -81,16 +81,16 @@ function checkTerms(
 }
 
 /** Builds a stored signing rule from a pattern on the command line. Throws USAGE. */
-export function ruleOf(name: string, pattern: string, { as, days, patience }: Terms): string {
+export function ruleOf(name: string, pattern: string, { as, days, timeout }: Terms): string {
   const [tree = "", ...path] = pattern.split("/");
   const form = as ?? defaultFormat(pattern);
-  checkTerms(form, { name, path, days, patience });
+  checkTerms(form, { name, path, days, timeout });
   if (/[?[\]{},]/.test(pattern) || path.includes("..") || path.includes("."))
     throw new ConfigError(
       "USAGE",
       `${JSON.stringify(pattern)} is not a valid pattern: the only wildcards are * and **; separate several patterns with spaces`,
     );
-  const rule = writeRule({ form, tree, path, days, patienceS: patience });
+  const rule = writeRule({ form, tree, path, days, patienceS: timeout });
   if (Buffer.byteLength(rule) > limits.grantBytesMax)
     throw new ConfigError(
       "USAGE",

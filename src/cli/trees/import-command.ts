@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Command, Option } from "commander";
+import type { Command } from "commander";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
   kindOf,
@@ -26,12 +26,13 @@ import {
 import { bytesText, note } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { progressBar } from "../lib/progress.ts";
+import { addTimeoutOption } from "../lib/timeout-flag.ts";
 import { Omissions } from "./omissions.ts";
 import { maxDeleteOption, type PublishFlags, publish } from "./publish-commands.ts";
 
 interface ImportFlags extends PublishFlags {
   readonly observers?: true | number;
-  readonly patience: number;
+  readonly timeout: number;
   readonly every?: number;
   readonly cache?: string;
   readonly keep?: boolean;
@@ -46,7 +47,7 @@ interface ImportFlags extends PublishFlags {
 
 /** `smalti import`: mirrors an archive from outside the network into a tree. */
 export function importCommand(program: Command): void {
-  withOutput(
+  const command = withOutput(
     withTrust(
       program
         .command("import <kind> <url> <tree>")
@@ -58,15 +59,13 @@ export function importCommand(program: Command): void {
       "--observers [n]",
       "publish only if this many writers fetch the same content from the source themselves (default: 2f+1)",
       observersFlag,
-    )
-    .addOption(
-      new Option(
-        "--patience <time>",
-        "with --observers: give up once too many writers have rejected the content for this long",
-      )
-        .argParser(secondsFlag)
-        .default(30, "30s"),
-    )
+    );
+  addTimeoutOption(
+    command,
+    "with --observers: give up once too many writers have rejected the content for this long",
+    "30s",
+  );
+  command
     .option(
       "--every <time>",
       "keep running, and import again at this interval (15m, 1h)",
@@ -163,7 +162,7 @@ async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): P
     await publish(directory, tree, {
       ...options,
       delete: flags.keep !== true,
-      timeoutS: flags.patience,
+      timeoutS: flags.timeout,
       omissions,
       ...(from === undefined ? {} : { source: from }),
     });
