@@ -67,7 +67,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "log [tree]",
         description:
-          "show the history of published updates; log append and log tail handle ordered messages",
+          "show the history of published updates; subcommands append and read ordered messages",
         load: async () => (await import("./trees/tree-commands.ts")).logCommand,
       },
       {
@@ -137,7 +137,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "keys",
         description:
-          "create, list, split and restore local key files (for threshold keys, see key)",
+          "create, list, split and restore local key files (for threshold keys, see smalti key)",
         load: async () => (await import("./hosts/keys-commands.ts")).keysCommands,
       },
       {
@@ -204,8 +204,7 @@ export const commandTable: readonly CommandGroup[] = [
       },
       {
         usage: "why <what>",
-        description:
-          "explain why something is pending: the id of an update or a change, TREE, or ref:NAME",
+        description: "explain a delay; pass the id of an update or a change, a tree, or ref:NAME",
         load: async () => (await import("./diagnostics/why-command.ts")).whyCommand,
       },
       {
@@ -243,7 +242,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "opinion",
         description:
-          "show or override failure detection: which hosts consider which ok, suspected or dead",
+          "show or override the failure detectors' opinions of hosts: ok, suspected or dead",
         load: async () => (await import("./proofs/accountability-commands.ts")).opinionCommands,
       },
       {

@@ -7,7 +7,7 @@ const summary = "a mirror network that nobody has to trust";
 
 const options: readonly Row[] = [
   { usage: "-V, --version", description: "print the version" },
-  { usage: "-h, --help", description: "show this help; for one command: smalti help COMMAND" },
+  { usage: "-h, --help", description: "show the help, also after a command" },
 ];
 
 /** Defines the terms that the descriptions use. */

@@ -21,14 +21,12 @@ export function whyCommand(program: Command): void {
     withTrust(
       program
         .command("why <what>")
-        .description(
-          "explain why something is pending: the id of an update or a change, TREE, or ref:NAME",
-        ),
+        .description("explain a delay; pass the id of an update or a change, a tree, or ref:NAME"),
     ),
   )
     .option(
       "--before <id>",
-      "compare with this update instead, and show which one happened before the other",
+      "id of a second update: show which of the two happened before the other",
     )
     .action(why);
 }

@@ -31,7 +31,12 @@ export function withCeremony(
     "address on which to listen for the other participants",
     endpointFlag,
   );
-  return command.option("--round <time>", "duration of one round of the ceremony", secondsFlag, 5);
+  return command.option(
+    "--round <time>",
+    "duration of one round of the ceremony, in seconds or with a unit",
+    secondsFlag,
+    5,
+  );
 }
 
 function participantFlag(text: string, previous: readonly Other[] = []): readonly Other[] {

@@ -53,7 +53,7 @@ export function showNodeIdCommand(program: Command): void {
 export function testnetCommand(program: Command): void {
   withRules(program.command("testnet"))
     .description("create a test network on this machine: home directories, keys and genesis")
-    .option("--writers <n>", "number of writers (4 tolerate one Byzantine fault)", writersFlag, 4)
+    .option("--writers <n>", "number of writers; 4 tolerate one Byzantine fault", writersFlag, 4)
     .option("--readers <n>", "number of readers", natural, 2)
     .option(
       "-o, --directory <dir>",

@@ -41,7 +41,7 @@ export function initCommand(program: Command): void {
     .option("--genesis <file>", "genesis file of the network, copied into the home directory")
     .option(
       "--join <url>",
-      "create a request to join the network of the host at this URL as a writer",
+      "URL of any host in an existing network: print a request to join it as a writer",
     )
     .option(
       "--label <name=value...>",

@@ -22,7 +22,9 @@ import { natural } from "../trees/reading.ts";
 export function keysCommands(program: Command): void {
   const keys = program
     .command("keys")
-    .description("create, list, split and restore local key files (for threshold keys, see key)");
+    .description(
+      "create, list, split and restore local key files (for threshold keys, see smalti key)",
+    );
   withOutput(
     withHome(
       keys

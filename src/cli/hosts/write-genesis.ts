@@ -25,7 +25,7 @@ export function withGenesis(command: Command): Command {
     .option("--consensus <name>", "consensus algorithm: dag, pbft or collector", "dag")
     .option(
       "--rule <rule>",
-      "commit rule of the dag algorithm: three, two or dual (default: three)",
+      "commit rule of the dag algorithm: three (needs 3f+1 writers), two (faster; needs 5f+1) or dual (both paths); default: three",
     )
     .option(
       "--threshold <k>",
@@ -33,10 +33,7 @@ export function withGenesis(command: Command): Command {
       Number,
     )
     .addOption(
-      new Option(
-        "--epoch <time>",
-        "length of an epoch, or never to let only administrators end one",
-      )
+      new Option("--epoch <time>", "length of an epoch; with never, only administrators end epochs")
         .argParser(lengthFlag)
         // Writers change their keys at the end of an epoch, and new hosts start from the state there.
         .default(lengthFlag("7d"), "7d"),

@@ -48,7 +48,9 @@ export function memberCommands(program: Command): void {
     withTrust(
       member
         .command("plan")
-        .description("show planned and proposed changes, and the committee if the epoch ended now"),
+        .description(
+          "show planned and proposed changes, and the committee that they would produce",
+        ),
     ),
   ).action(showPlan);
   withOutput(
@@ -241,7 +243,9 @@ export function epochCommands(program: Command): void {
     .description("show and manage epochs, the periods in which the set of writers is fixed");
   withOutput(
     withTrust(
-      epoch.command("show").description("show the current epoch and its window of vulnerability"),
+      epoch
+        .command("show")
+        .description("show the current epoch, and whether the previous epoch's keys are erased"),
     ),
   ).action(showEpoch);
   withOutput(
@@ -264,7 +268,12 @@ export function epochCommands(program: Command): void {
     .requiredOption("--writers <n>", "number of writers", Number)
     .requiredOption("--faults <f>", "number of Byzantine writers to tolerate", Number)
     .option("--crashes <c>", "number of additional crashed writers to tolerate", Number, 0)
-    .option("--slack <k>", "spare writers for the dual commit rule: n = 3f + 2c + k + 1", Number, 0)
+    .option(
+      "--slack <k>",
+      "spare writers for the dual commit rule, which needs n ≥ 3f + 2c + k + 1",
+      Number,
+      0,
+    )
     .option("--consensus <name>", "consensus algorithm (default: the current one)")
     .option("--parameters <json>", "parameters of the algorithm; for dag: rule, leadersPerRound")
     .action(changeRule);

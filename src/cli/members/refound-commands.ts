@@ -78,7 +78,7 @@ export function refoundCommand(epoch: Command): void {
   withTrust(
     epoch
       .command("accept")
-      .description("accept a refounded network, although this client has seen newer states of it"),
+      .description("make this client accept a refounded network, even if it has seen newer states"),
   ).action(accept);
 }
 

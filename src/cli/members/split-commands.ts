@@ -39,12 +39,16 @@ export function splitCommands(program: Command): void {
   )
     .option(
       "--with <writer>",
-      "put this host into that writer's group, unless their opinions conflict",
+      "put this host into that writer's group, unless it is in conflict with a member of it",
     )
     .action(propose);
   withOutput(
     withTrust(
-      split.command("show").description("list plans, the writers that agreed to them, and groups"),
+      split
+        .command("show")
+        .description(
+          "list the proposed plans, the writers that agreed to them, and the resulting groups",
+        ),
     ),
   ).action(show);
   withOutput(

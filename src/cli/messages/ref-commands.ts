@@ -79,7 +79,7 @@ function readCommands(ref: Command): void {
   const withReadOptions = (command: Command): Command =>
     withOutput(withTrust(command)).option(
       "--max-age <time>",
-      "fail if the writers have not confirmed the newest state within this time (90s, 24h, none)",
+      "fail if the writers have not confirmed the newest state within this time, such as 15m or 7d",
       secondsFlag,
     );
   withReadOptions(

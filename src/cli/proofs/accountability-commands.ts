@@ -40,11 +40,13 @@ export function opinionCommands(program: Command): void {
   const opinion = program
     .command("opinion")
     .description(
-      "show or override failure detection: which hosts consider which ok, suspected or dead",
+      "show or override the failure detectors' opinions of hosts: ok, suspected or dead",
     );
-  withOutput(withTrust(opinion.command("ls").description("print the matrix of opinions"))).action(
-    listOpinions,
-  );
+  withOutput(
+    withTrust(
+      opinion.command("ls").description("print each writer's opinion of each other writer"),
+    ),
+  ).action(listOpinions);
   withOutput(
     withTrust(
       opinion.command("explain <host>").description("print all opinions and proofs about a host"),
@@ -98,7 +100,9 @@ export function evidenceCommands(program: Command): void {
     withTrust(
       evidence
         .command("collect <url>")
-        .description("fetch a file with the host's signature; if it is wrong, save it as a proof"),
+        .description(
+          "request a signed copy of a file from a host; if it is wrong, save it as a proof",
+        ),
     ),
   )
     .option("--out <file>", "file for the proof (default: ID.evidence)")

@@ -45,7 +45,7 @@ export function keyCommands(program: Command): void {
     key
       .command("create <name>")
       .description(
-        "generate a threshold key among the writers (DKG); no machine ever holds the whole key",
+        "create a threshold key by distributed key generation (DKG) among the writers; no machine ever holds the whole key",
       ),
   )
     .addOption(absentOption())
@@ -66,7 +66,7 @@ export function keyCommands(program: Command): void {
         "sign the files that match these patterns when they are published, such as 'debian/dists/*/Release'",
       ),
   )
-    .addOption(formatOption("signature format (default: openpgp for Release, nix for *.narinfo)"))
+    .addOption(formatOption("signature format; inferred for Release and .narinfo files"))
     .option(
       "--days <count>",
       "number of days for which the signature of an apt Release file is valid",

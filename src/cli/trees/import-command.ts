@@ -57,7 +57,7 @@ export function importCommand(program: Command): void {
     .option("--key <file>", "key file of the publisher")
     .option(
       "--observers [n]",
-      "publish only if this many writers fetch the same content from the source themselves (default: 2f+1)",
+      "publish only if this many writers fetch the same content from the source themselves (default and minimum: a quorum)",
       observersFlag,
     );
   addTimeoutOption(
@@ -79,7 +79,7 @@ export function importCommand(program: Command): void {
     .option("--receipt <file>", "save the receipt, an offline proof of publication, to this file")
     .option("--also <url...>", "URLs in private networks that the source may redirect or link to")
     .option("--cache <dir>", "directory for fetched files (default: import/ in the home directory)")
-    .option("--suite <name...>", "apt: suites")
+    .option("--suite <name...>", "apt: suites to import")
     .option("--component <name...>", "apt: components (default: all)")
     .option("--arch <name...>", "apt: architectures, or source (default: all)")
     .option("--keyring <file>", "apt: keys that must have signed the suites (needs gpgv)")

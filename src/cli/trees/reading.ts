@@ -19,7 +19,7 @@ export function heightFlag(text: string): number {
 export function maxAgeOption(defaultAge: string): Option {
   return new Option(
     "--max-age <time>",
-    "fail if the writers have not confirmed the newest state within this time (90s, 15m, 24h, 7d, none)",
+    "fail if the writers have not confirmed the newest state within this time, such as 15m or 7d; none disables the check",
   )
     .argParser(secondsFlag)
     .default(secondsFlag(defaultAge), defaultAge);

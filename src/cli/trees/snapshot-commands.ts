@@ -24,7 +24,7 @@ export function snapshotCommands(program: Command): void {
     snapshot
       .command("create <name>")
       .description(
-        "name the newest height, or that of --height; needs the right to write the tree `snapshots`",
+        "name the newest height, or the one given with --height; needs the right to write the tree `snapshots`",
       ),
   )
     .option("--key <file>", "key file of the publisher")

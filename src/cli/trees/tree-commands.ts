@@ -245,7 +245,7 @@ export function logCommand(program: Command): void {
       program
         .command("log [tree]")
         .summary(
-          "show the history of published updates; log append and log tail handle ordered messages",
+          "show the history of published updates; subcommands append and read ordered messages",
         )
         .description("show the history of published updates, newest first"),
     ),
