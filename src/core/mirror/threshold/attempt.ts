@@ -1,4 +1,4 @@
-import { type Digest, defined, fromHex } from "../../base/index.ts";
+import { BoundedMap, type Digest, defined, fromHex } from "../../base/index.ts";
 import { encode, type Value } from "../../codec/index.ts";
 import { readElement, taggedDigest } from "../../crypto/index.ts";
 import { isCommitment, Signature, shareAt } from "../../secret/index.ts";
@@ -44,19 +44,14 @@ export const attemptIdOf = (parts: readonly Digest[]): Digest =>
 export const attemptId = (attempt: Attempt): Digest =>
   attemptIdOf(attempt.messages.map((_, i) => attemptPartId(partOf(attempt, i))));
 
-/**
- * The signatures of the last attempts: a signer computes them when it gives its parts, and when it joins them. Bound:
- * `recentMax` (64) attempts; the oldest is dropped.
- */
-const recent = new Map<Digest, readonly Signature[]>();
-const recentMax = 64;
+/** Caches the signing state of recent attempts: a signer needs it to compute its signature shares, and again to aggregate. */
+const recent = new BoundedMap<Digest, readonly Signature[]>(64, "oldest");
 
 /** The signatures that an attempt makes, one for each message. */
 export function signaturesIn(attempt: Attempt): readonly Signature[] {
   const id = attemptId(attempt);
   const known = recent.get(id) ?? newSignatures(attempt);
   recent.set(id, known);
-  for (const oldest of recent.keys()) if (recent.size > recentMax) recent.delete(oldest);
   return known;
 }
 

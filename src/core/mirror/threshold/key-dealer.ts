@@ -1,4 +1,4 @@
-import { type Digest, hasRule, type PublicKey } from "../../base/index.ts";
+import { BoundedMap, type Digest, hasRule, type PublicKey } from "../../base/index.ts";
 import { configurationDigest } from "../../committee/index.ts";
 import { type Signer, sha256Text } from "../../crypto/index.ts";
 import {
@@ -114,8 +114,7 @@ const sharesMax = 64;
 /** A writer's part in the DKG: it deals, and it confirms the shares that it received, or blames their dealer. */
 export class KeyDealer {
   readonly #secrets: WriterSecrets;
-  /** Bound: `sharesMax` (64); the oldest is dropped. */
-  readonly #shares = new Map<Digest, KeyShare | undefined>();
+  readonly #shares = new BoundedMap<Digest, KeyShare | undefined>(sharesMax, "oldest");
 
   constructor(secrets: WriterSecrets) {
     this.#secrets = secrets;
@@ -127,8 +126,6 @@ export class KeyDealer {
     const holder = holderAmong(sharing.holders.keys, this.#secrets);
     if (holder === undefined) return this.#secrets.savedShare(sharingId(sharing));
     if (!this.#shares.has(id)) this.#shares.set(id, decryptShare(sharing, holder));
-    for (const [oldest] of this.#shares)
-      if (this.#shares.size > sharesMax) this.#shares.delete(oldest);
     return this.#shares.get(id);
   }
 

@@ -1,4 +1,4 @@
-import { type Digest, defined, toHex } from "../../base/index.ts";
+import { BoundedMap, type Digest, defined, toHex } from "../../base/index.ts";
 import { type Nonces, newNonces } from "../../secret/index.ts";
 import { stateKeys } from "../keys.ts";
 import type { MirrorState } from "../state.ts";
@@ -58,11 +58,8 @@ export class JointHolder {
   readonly #secrets: WriterSecrets;
   readonly #dealer: KeyDealer;
   readonly #registry = new RegistryWait();
-  /**
-   * By the commitments to them. Bound: `noncesMax` (4096) requests; the oldest is dropped, and each goes when it is
-   * used.
-   */
-  readonly #nonces = new Map<string, readonly Nonces[]>();
+  /** Unused nonces, keyed by their first commitment. An entry is deleted when its nonces are used. */
+  readonly #nonces = new BoundedMap<string, readonly Nonces[]>(noncesMax, "oldest");
   /**
    * Pending messages by name. Each keeps its bytes until it is ordered; `undefined` if there was nothing to send.
    * Bound: one look: a word for each key and each request of this writer.
@@ -241,8 +238,6 @@ export class JointHolder {
       nameOf(commitments),
       made.map(({ nonces }) => nonces),
     );
-    for (const oldest of this.#nonces.keys())
-      if (this.#nonces.size > noncesMax) this.#nonces.delete(oldest);
     return commitments;
   }
 }

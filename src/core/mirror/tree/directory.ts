@@ -1,5 +1,6 @@
 import {
   assert,
+  BoundedMap,
   compareText,
   type Digest,
   fromHex,
@@ -57,10 +58,9 @@ export class DirectoryStore implements Directories {
 
   /** The same store, for one update: it looks up names and then edits them, and decodes each node only once. */
   remembering(): DirectoryStore {
-    const known = new Map<Digest, DirectoryNode>();
+    const known = new BoundedMap<Digest, DirectoryNode>(rememberedMax, "all");
     const read: NodeSource = (root) => {
       const node = known.get(root) ?? load(root, this.#read);
-      if (known.size >= rememberedMax) known.clear();
       known.set(root, node);
       return node;
     };
