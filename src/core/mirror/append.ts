@@ -27,17 +27,17 @@ import type { MirrorState } from "./state.ts";
 import { bodyOf, idOf, readSigned, type Signed, signBody } from "./update/signed.ts";
 
 /**
- * Application messages of one client under a sequence number that it uses once. A writer may order a record more than
- * once, and a client that gets no answer submits it to another writer. Execution takes each number of a client once,
- * whichever writers ordered it and however often.
+ * Application messages of one client, under a sequence number that it uses once. A writer may order a record more than
+ * once, and a client that gets no response submits it to another writer. Execution accepts each sequence number of a
+ * client once, whichever writers ordered it and however often.
  */
 export interface AppendRecord {
   readonly group: Digest;
   /** The client's own key. It needs no registration. */
   readonly client: PublicKey;
   /**
-   * Rises, best with the clock ({@link numbersPerMs}). Records may come in any order, as long as {@link windowMax} higher
-   * numbers were not taken before.
+   * Increases, preferably with the clock ({@link numbersPerMs}). Records may arrive in any order, as long as fewer than
+   * {@link windowMax} higher numbers were accepted before.
    */
   readonly sequence: number;
   /** The length of each message, a little-endian u32, as in a segment. */
@@ -48,13 +48,13 @@ export interface AppendRecord {
 
 export type SignedAppend = Signed<AppendRecord>;
 
-/** Sequence numbers remembered of a client, the highest ones. Lower ones are refused. */
+/** How many of a client's highest sequence numbers are remembered. Lower ones are refused. */
 const windowMax = 64;
-/** Sequence numbers for each millisecond since 1970, of clients that take them from the clock. */
+/** Sequence numbers per millisecond since 1970, for clients that derive them from the clock. */
 export const numbersPerMs = 256;
 /** Smaller numbers are not from the clock. */
 const clockNumbersMin = 2 ** 48;
-/** A client's clock may be this far ahead of the order's, milliseconds. */
+/** How far a client's clock may be ahead of order time, milliseconds. */
 const aheadMs = 1000;
 
 const appendShape: Shape<AppendRecord> = (value, what) => {
@@ -90,27 +90,27 @@ export function readAppend(
   });
   if (!signed.ok) return signed;
   const { lengths, data } = signed.value.record;
-  return lengths.length > 0 && lengths.length % 4 === 0 && sumOf(lengths) === data.length
+  return lengths.length > 0 && lengths.length % 4 === 0 && sumLengths(lengths) === data.length
     ? signed
     : fail("BAD_LENGTHS", "the lengths of the messages do not add up to their bytes");
 }
 
-/** Returns the identity of an executed record: what its client signed. */
+/** Returns the id of an executed record: the digest that its client signed. */
 export function appendIdOf(wire: Uint8Array): Digest | undefined {
   return idOf(wire, "append");
 }
 
-/** Reads an executed record, whose signature was verified then. */
+/** Decodes an executed record. Its signature was verified during execution. */
 export function appendOf(wire: Uint8Array): AppendRecord | undefined {
   const record = bodyOf(wire, "append", appendShape);
   return record.ok ? record.value : undefined;
 }
 
-function sumOf(lengths: Uint8Array): number {
+function sumLengths(lengths: Uint8Array): number {
   assert(lengths.length % 4 === 0, "lengths are 32-bit numbers");
   const view = new DataView(lengths.buffer, lengths.byteOffset, lengths.byteLength);
   let sum = 0;
-  for (let at = 0; at < lengths.length; at += 4) sum += view.getUint32(at, true);
+  for (let offset = 0; offset < lengths.length; offset += 4) sum += view.getUint32(offset, true);
   return sum;
 }
 
@@ -123,20 +123,23 @@ export interface Appended {
   readonly isNew: boolean;
 }
 
-/** What the store remembers of a client. */
+/** The stored deduplication state of a client. */
 interface Client {
-  /** Records of all clients taken before its last one. The client with the lowest number is evicted first. */
+  /**
+   * How many records of all clients were accepted before its last one. The client with the lowest count is evicted
+   * first.
+   */
   readonly turn: number;
   /**
-   * POSIX milliseconds. It may have been forgotten before, so numbers from clocks before this time may be used ones, and
-   * are refused. 0 before the flag day.
+   * POSIX milliseconds. The client may have been evicted before, so clock-based numbers from before this time may have
+   * been used, and are refused. 0 before the flag day.
    */
   readonly sinceMs: number;
-  /** [sequence, first index, count] of its highest sequence numbers, in rising order. */
+  /** [sequence, first index, count] of its highest sequence numbers, in ascending order. */
   readonly window: readonly (readonly [number, number, number])[];
 }
 
-const placeShape: Shape<readonly [number, number, number]> = (value, what) => {
+const windowEntryShape: Shape<readonly [number, number, number]> = (value, what) => {
   const [sequence, first, count] = fields(3)(value, what);
   return [
     natural()(sequence, `${what}.sequence`),
@@ -146,49 +149,57 @@ const placeShape: Shape<readonly [number, number, number]> = (value, what) => {
 };
 
 const clientShape: Shape<Client> = (value, what) => {
-  const [turn, window, sinceMs = 0] = fields(2, 1)(value, what);
+  const [lastRecordNumber, window, sinceMs = 0] = fields(2, 1)(value, what);
   return {
-    turn: natural()(turn, `${what}.turn`),
+    turn: natural()(lastRecordNumber, `${what}.turn`),
     sinceMs: natural()(sinceMs, `${what}.sinceMs`),
-    window: list(placeShape, windowMax)(window, `${what}.window`),
+    window: list(windowEntryShape, windowMax)(window, `${what}.window`),
   };
 };
 
-function clientIn(stored: Uint8Array | undefined): Client | undefined {
+function decodeClient(stored: Uint8Array | undefined): Client | undefined {
   const client = stored === undefined ? undefined : read(stored, clientShape, "client");
   return client?.ok === true ? client.value : undefined;
 }
 
-/** The numbers that are remembered of a client, without their places: all that decides which of its records repeat. */
+/** A client's remembered sequence numbers, without message indexes. They suffice to detect repeated records. */
 export interface ClientNumbers extends Pick<Client, "turn" | "sinceMs"> {
-  /** In rising order. */
+  /** In ascending order. */
   readonly numbers: readonly number[];
 }
 
-/** Returns the numbers in what the store has of a client; `undefined` if that is nothing. */
+/** Decodes the sequence numbers from a client's stored state; `undefined` if there is no readable state. */
 export function numbersIn(stored: Uint8Array | undefined): ClientNumbers | undefined {
-  const client = clientIn(stored);
+  const client = decodeClient(stored);
   if (client === undefined) return undefined;
-  const { turn, sinceMs, window } = client;
-  return { turn, sinceMs, numbers: window.map(([number]) => number) };
+  const { turn: lastRecordNumber, sinceMs, window } = client;
+  return { turn: lastRecordNumber, sinceMs, numbers: window.map(([number]) => number) };
 }
 
-/** Returns what a store has of a client for whom places do not matter. */
-export function storedNumbers({ turn, sinceMs, numbers }: ClientNumbers): Uint8Array {
-  return encodeClient({ turn, sinceMs, window: numbers.map((number) => [number, 0, 1]) });
+/** Encodes a client's stored state with placeholder indexes, for callers that only detect repeated records. */
+export function storedNumbers({
+  turn: lastRecordNumber,
+  sinceMs,
+  numbers,
+}: ClientNumbers): Uint8Array {
+  return encodeClient({
+    turn: lastRecordNumber,
+    sinceMs,
+    window: numbers.map((number) => [number, 0, 1]),
+  });
 }
 
-function encodeClient({ turn, sinceMs, window }: Client): Uint8Array {
-  assert(window.length <= windowMax, "a decoder takes all numbers");
-  return encode([turn, window, ...(sinceMs === 0 ? [] : [sinceMs])]);
+function encodeClient({ turn: lastRecordNumber, sinceMs, window }: Client): Uint8Array {
+  assert(window.length <= windowMax, "the decoder accepts this many sequence numbers");
+  return encode([lastRecordNumber, window, ...(sinceMs === 0 ? [] : [sinceMs])]);
 }
 
-/** Returns where a record is, from what the store has of its client; `undefined` if its number is not remembered. */
+/** Looks up a record's message indexes in its client's stored state; `undefined` if its number is not remembered. */
 export function placeIn(
   stored: Uint8Array | undefined,
   sequence: number,
 ): Pick<Appended, "first" | "count"> | undefined {
-  const found = clientIn(stored)?.window.find(([number]) => number === sequence);
+  const found = decodeClient(stored)?.window.find(([number]) => number === sequence);
   return found && { first: found[1], count: found[2] };
 }
 
@@ -199,8 +210,8 @@ interface Context {
 }
 
 /**
- * Gives an ordered record its indexes, or those that it has already. Faults: OLD_SEQUENCE for a number that is or may be
- * forgotten.
+ * Assigns message indexes to an ordered record, or returns those that it already has. Faults: OLD_SEQUENCE for a number
+ * that is or may be forgotten.
  */
 export function onAppend(
   { client, sequence, lengths }: AppendRecord,
@@ -210,14 +221,14 @@ export function onAppend(
   readonly forgottenMs: number;
   readonly writes: readonly (readonly [string, Uint8Array | undefined])[];
 }> {
-  const { messages: next, appends: turn } = state;
+  const { messages: next, appends: lastRecordNumber } = state;
   const key = stateKeys.appender(client);
-  const known = clientIn(get(key));
+  const known = decodeClient(get(key));
   const window = known?.window ?? [];
-  assert(known === undefined || known.turn < turn, "turns only rise");
-  const before = window.find(([number]) => number === sequence);
-  if (before !== undefined) {
-    const [, first, count] = before;
+  assert(known === undefined || known.turn < lastRecordNumber, "the record count only increases");
+  const repeated = window.find(([number]) => number === sequence);
+  if (repeated !== undefined) {
+    const [, first, count] = repeated;
     const { forgottenMs } = state;
     return ok({ place: { first, count, isNew: false }, forgottenMs, writes: [] });
   }
@@ -226,19 +237,23 @@ export function onAppend(
   const count = lengths.length / 4;
   assert(count > 0, "a record has messages");
   assert(Number.isInteger(count), "every length is a 32-bit number");
-  const places = [...window, [sequence, next, count] as const].sort(([a], [b]) => a - b);
-  const isKept = places.length <= windowMax || places[0]?.[0] !== sequence;
-  assert(isKept, "the number of a new record is remembered");
+  const entries = [...window, [sequence, next, count] as const].sort(([a], [b]) => a - b);
+  const isRemembered = entries.length <= windowMax || entries[0]?.[0] !== sequence;
+  assert(isRemembered, "the number of a new record is remembered");
   const { sinceMs } = known ?? { sinceMs: state.forgottenMs };
-  const value = encodeClient({ turn, sinceMs, window: places.slice(-windowMax) });
-  const last = leavingClient({ get, state });
-  const leaving = last?.key === key ? undefined : last;
+  const value = encodeClient({
+    turn: lastRecordNumber,
+    sinceMs,
+    window: entries.slice(-windowMax),
+  });
+  const last = clientToEvict({ get, state });
+  const evicted = last?.key === key ? undefined : last;
   return ok({
     place: { first: next, count, isNew: true },
-    forgottenMs: Math.max(state.forgottenMs, leaving?.untilMs ?? 0),
+    forgottenMs: Math.max(state.forgottenMs, evicted?.untilMs ?? 0),
     writes: [
-      ...(leaving === undefined ? [] : [[leaving.key, undefined] as const]),
-      [stateKeys.appenderTurn(turn % limits.appendersMax), fromHex(client)],
+      ...(evicted === undefined ? [] : [[evicted.key, undefined] as const]),
+      [stateKeys.appenderTurn(lastRecordNumber % limits.appendersMax), fromHex(client)],
       [key, value],
     ],
   });
@@ -252,23 +267,23 @@ function isForgotten(
 ): boolean {
   const [oldest] = client?.window ?? [];
   const isOld = client?.window.length === windowMax && oldest !== undefined && sequence < oldest[0];
-  // Anybody can make keys until a client is forgotten, and then repeat its old records, also once it is back.
+  // An attacker can create keys until a client is evicted, and then replay its old records, even after it has returned.
   const { sinceMs } = client ?? { sinceMs: forgottenMs };
   return isOld || (sequence >= clockNumbersMin && sequence < sinceMs * numbersPerMs);
 }
 
-/** Returns the client that makes room: the last one that used the next slot, unless it had a later turn. */
-function leavingClient({
+/** Returns the client to evict: the last one that used the next slot, unless it has appended a record since. */
+function clientToEvict({
   get,
   state,
 }: Context): { readonly key: string; readonly untilMs: number } | undefined {
   const slot = get(stateKeys.appenderTurn(state.appends % limits.appendersMax));
   if (slot === undefined) return undefined;
   const key = stateKeys.appender(PublicKey(toHex(slot)));
-  const client = clientIn(get(key));
+  const client = decodeClient(get(key));
   if (client?.turn !== state.appends - limits.appendersMax) return undefined;
   if (!hasDatedRule("forgottenNumbersMs", state)) return { key, untilMs: 0 };
   const [highest] = client.window.at(-1) ?? [0];
-  // A clock far ahead must not keep others from beginning.
+  // A clock that is far ahead must not lock out new clients.
   return { key, untilMs: Math.min(Math.floor(highest / numbersPerMs) + 1, state.tsMs + aheadMs) };
 }

@@ -49,10 +49,9 @@ import {
 } from "./update/update.ts";
 import type { WriteCheck } from "./write-check.ts";
 
-/** Work that every message counts as, in the units of `Steps`: the verification of one signature. */
+/** Work charged for every message, in the units of `Steps`: the verification of one signature. */
 const messageWork = 10;
 
-/** What an attempt works with. */
 interface AttemptOptions {
   readonly view: MirrorView;
   readonly config: MirrorConfig;
@@ -61,7 +60,10 @@ interface AttemptOptions {
   readonly unitCheck: WriteCheck | undefined;
 }
 
-/** One attempt to execute a batch that orders something. `guard.ts` starts another one if it throws. */
+/**
+ * One attempt to execute a non-empty batch. `executing.ts` starts another attempt if this one throws. The order of the
+ * calls in `execute` and `#publish`, and the names of the tasks, are part of the protocol.
+ */
 export class Execution {
   readonly #skips: SkipSet;
   readonly #unitCheck: WriteCheck | undefined;
@@ -72,11 +74,11 @@ export class Execution {
   readonly #pending: PendingUpdates;
   readonly #embargoes: Embargoes;
   readonly #releases: EmbargoRelease;
-  readonly #joint: JointKeys;
+  readonly #thresholdKeys: JointKeys;
   readonly #gate: SignatureGate;
   /** Bound: one entry per client record of the commit (`commitBytesMax`). */
   readonly #appends: (Appended | undefined)[] = [];
-  readonly #room = new PublishingBudget();
+  readonly #budget = new PublishingBudget();
 
   constructor(
     state: MirrorState,
@@ -108,18 +110,18 @@ export class Execution {
       embargoes: this.#embargoes,
       publishIfReady: (pending) => this.#publishIfReady(pending),
     });
-    this.#joint = new JointKeys(ledger, config);
+    this.#thresholdKeys = new JointKeys(ledger, config);
     this.#gate = new SignatureGate({
       ledger,
       config,
       pending: this.#pending,
-      keys: this.#joint,
+      keys: this.#thresholdKeys,
       publish: (update) => this.#publish(update),
       allowedChanges: (update) => this.#allowedChanges(update),
     });
   }
 
-  /** What holds between two messages of the batch. */
+  /** Checks the invariants that hold between two messages of the batch. */
   #assertInvariants(): void {
     const { commit, tsMs, membership } = this.#ledger.state;
     assert(commit.index === this.#batch.index, "the state is that of the batch in progress");
@@ -132,13 +134,14 @@ export class Execution {
     const { index, digest, tsMs } = this.#batch;
     this.#ledger.state = { ...this.#ledger.state, commit: { index, digest }, tsMs };
     this.#ledger.append({ kind: "commit", index, digest, tsMs });
-    // The network may have been quiet for long. Expire first, so that this commit completes no update that is too old.
+    // The network may have been idle for a long time. Expire first, so that this commit cannot publish an update that
+    // is too old.
     yield* this.#task("expiry", () => this.#pending.expire(this.#embargoes.released));
     yield* this.#task("embargo-ends", () => this.#embargoes.end());
     yield* this.#executeMessages();
-    // An update may have changed the time of its embargo to an earlier one.
+    // An update may have moved the end of its embargo to an earlier time.
     yield* this.#task("embargo-ends", () => this.#embargoes.end());
-    yield* this.#task("threshold-keys", () => this.#joint.advance());
+    yield* this.#task("threshold-keys", () => this.#thresholdKeys.advance());
     yield* this.#task("releases", () => this.#releases.publishReleased());
     yield* this.#task("unsigned-updates", () => this.#gate.publishUnsigned());
     yield* this.#task("releases", () => this.#releases.releaseNext());
@@ -156,8 +159,8 @@ export class Execution {
 
   *#executeMessages(): Executing<void> {
     const { index, applications, messages } = this.#batch;
-    const { messages: before, appends: turn } = this.#ledger.state;
-    // The plain messages of a commit get their indexes before the client records.
+    const { messages: before, appends: appendCount } = this.#ledger.state;
+    // The plain application messages of a commit get their indexes before those in client records.
     this.#ledger.state = { ...this.#ledger.state, messages: before + applications };
     for (const message of messages) {
       yield messageWork;
@@ -166,8 +169,11 @@ export class Execution {
       this.#assertInvariants();
       this.#leaveUnit();
     }
-    const taken = this.#appends.filter((place) => place?.isNew === true).length;
-    assert(this.#ledger.state.appends === turn + taken, "each new record takes one turn");
+    const newCount = this.#appends.filter((appended) => appended?.isNew === true).length;
+    assert(
+      this.#ledger.state.appends === appendCount + newCount,
+      "each new record is counted once",
+    );
     assert(this.#ledger.state.messages >= before + applications, "message indexes only rise");
     if (this.#ledger.state.messages > before)
       this.#ledger.writes.set(stateKeys.messages(before), bigEndian(index, 6));
@@ -189,18 +195,18 @@ export class Execution {
   #endEpochIfDue(): void {
     new Administration(this.#ledger, this.#config).endIfDue();
     const { next } = this.#ledger.state.membership;
-    // The checkpoint needs this digest, and cannot be skipped.
+    // The checkpoint needs this digest and cannot be skipped, so any error must be thrown in this task.
     if (next !== undefined) configurationDigest(next);
   }
 
-  /** Publishes an update if enough writers hold it and enough publishers signed it. */
+  /** Publishes an update if enough writers store its content and enough publishers have signed it. */
   *#publishIfReady(pending: PendingUpdate): Executing<void> {
     const update = this.#pending.decode(pending);
     if (this.#pending.isReady(update, pending)) yield* this.#publish(update);
   }
 
   *#onMessage(message: OrderedMessage): Executing<void> {
-    // Only proofs may be longer. Records of the other kinds are stored whole and served to others.
+    // Only evidence may be longer. Records of the other kinds are stored whole and served to others.
     if (message.kind !== messageKinds.evidence && message.bytes.length > limits.messageBytesMax) {
       if (message.kind === messageKinds.append) this.#appends.push(undefined);
       return this.#ledger.ignore("MESSAGE_TOO_LONG", message.author);
@@ -228,13 +234,22 @@ export class Execution {
       case messageKinds.transferred:
         return new Administration(this.#ledger, this.#config).onMembership(message);
       case messageKinds.opinion:
-        return this.#onHost(message, onOpinion(message.bytes, message.author, this.#hostContext));
+        return this.#applyHostEffect(
+          message,
+          onOpinion(message.bytes, message.author, this.#hostContext),
+        );
       case messageKinds.evidence:
-        return this.#onHost(message, onEvidence(message.bytes, message.author, this.#hostContext));
+        return this.#applyHostEffect(
+          message,
+          onEvidence(message.bytes, message.author, this.#hostContext),
+        );
       case messageKinds.pardon:
-        return this.#onHost(message, onPardon(message.bytes, this.#config, this.#hostContext));
+        return this.#applyHostEffect(
+          message,
+          onPardon(message.bytes, this.#config, this.#hostContext),
+        );
       case messageKinds.origin:
-        return this.#onHost(message, onOrigin(message.bytes, this.#hostContext));
+        return this.#applyHostEffect(message, onOrigin(message.bytes, this.#hostContext));
       case messageKinds.append:
         return this.#onAppend(message);
       default:
@@ -243,42 +258,42 @@ export class Execution {
   }
 
   #onAppend({ bytes, author }: OrderedMessage): void {
-    const read = readAppend(bytes, this.#config.group, this.#config.verifier);
+    const decoded = readAppend(bytes, this.#config.group, this.#config.verifier);
     const { state } = this.#ledger;
-    const { messages: next, appends: turn } = state;
+    const { messages: next, appends: appendCount } = state;
     const get = (key: string): Uint8Array | undefined => this.#ledger.get(key);
-    const done = read.ok ? onAppend(read.value.record, { get, state }) : read;
-    this.#appends.push(done.ok ? done.value.place : undefined);
-    if (!done.ok) return this.#ledger.ignore(done.error.code, author);
-    const { place, writes, forgottenMs } = done.value;
-    if (!place.isNew) return this.#ledger.ignore("REPEATED_APPEND", author);
-    assert(place.first === next, "message indexes have no gaps");
+    const result = decoded.ok ? onAppend(decoded.value.record, { get, state }) : decoded;
+    this.#appends.push(result.ok ? result.value.place : undefined);
+    if (!result.ok) return this.#ledger.ignore(result.error.code, author);
+    const { place: appended, writes, forgottenMs } = result.value;
+    if (!appended.isNew) return this.#ledger.ignore("REPEATED_APPEND", author);
+    assert(appended.first === next, "message indexes have no gaps");
     for (const [key, value] of writes) this.#ledger.writes.set(key, value);
-    const messages = next + place.count;
-    this.#ledger.state = { ...state, messages, appends: turn + 1, forgottenMs };
+    const messages = next + appended.count;
+    this.#ledger.state = { ...state, messages, appends: appendCount + 1, forgottenMs };
   }
 
   /** One byte for each client record of this batch: 1 if it was new, 0 if it was repeated or refused. */
   #newAppends(): Uint8Array {
     assert(this.#appends.length <= this.#batch.messages.length, "a message is one record at most");
-    return Uint8Array.from(this.#appends, (place) => Number(place?.isNew === true));
+    return Uint8Array.from(this.#appends, (appended) => Number(appended?.isNew === true));
   }
 
   get #hostContext(): Parameters<typeof onEvidence>[2] {
-    const { court } = this.#config;
-    return { state: this.#ledger.state, get: (key) => this.#ledger.get(key), court };
+    const { court: judge } = this.#config;
+    return { state: this.#ledger.state, get: (key) => this.#ledger.get(key), court: judge };
   }
 
-  #onHost({ author }: OrderedMessage, about: AboutHost): void {
-    if (about.kind === "ignored") return this.#ledger.ignore(about.code, author);
-    this.#ledger.take(about);
+  #applyHostEffect({ author }: OrderedMessage, effect: AboutHost): void {
+    if (effect.kind === "ignored") return this.#ledger.ignore(effect.code, author);
+    this.#ledger.take(effect);
   }
 
   *#onUpdate({ bytes, author }: OrderedMessage): Executing<void> {
-    const read = this.#pending.verify(bytes);
-    if (!read.ok) return this.#ledger.ignore(read.error.code, author);
-    const update = read.value;
-    // As older releases do.
+    const decoded = this.#pending.verify(bytes);
+    if (!decoded.ok) return this.#ledger.ignore(decoded.error.code, author);
+    const update = decoded.value;
+    // Releases without this feature ignore the update with this code.
     if (update.record.embargo !== undefined && !this.#hasEmbargoes)
       return this.#ledger.ignore("MALFORMED_SHAPE", author);
     if (this.#isIssuedByExecution(update.record))
@@ -295,8 +310,8 @@ export class Execution {
 
   #isPermitted({ record }: SignedUpdate): boolean {
     const { policy, tsMs } = this.#ledger.state;
-    const isName = this.#hasEmbargoes ? isTreeName : isPlainTreeName;
-    return isName(record.tree) && mayWrite(policy, record, tsMs);
+    const isValidName = this.#hasEmbargoes ? isTreeName : isPlainTreeName;
+    return isValidName(record.tree) && mayWrite(policy, record, tsMs);
   }
 
   get #hasEmbargoes(): boolean {
@@ -304,17 +319,20 @@ export class Execution {
   }
 
   *#onApproval({ bytes, author }: OrderedMessage): Executing<void> {
-    const read = readApproval(bytes, this.#config.verifier);
-    if (!read.ok) return this.#ledger.ignore(read.error.code, author);
-    const { update: id, by } = read.value;
+    const decoded = readApproval(bytes, this.#config.verifier);
+    if (!decoded.ok) return this.#ledger.ignore(decoded.error.code, author);
+    const { update: id, by: approver } = decoded.value;
     const before = this.#pending.get(id);
     if (before === undefined) return this.#ledger.ignore("NOT_PENDING", author);
-    if (before.approvedBy.has(by)) return this.#ledger.ignore("KNOWN_SIGNATURE", author);
+    if (before.approvedBy.has(approver)) return this.#ledger.ignore("KNOWN_SIGNATURE", author);
     const { policy, tsMs } = this.#ledger.state;
-    if (!mayApprove(policy, { publisher: before.publisher, by }, tsMs))
+    if (!mayApprove(policy, { publisher: before.publisher, by: approver }, tsMs))
       return this.#ledger.ignore("NOT_PERMITTED", author);
-    const pending = { ...before, approvedBy: withApproval(policy, before, { by, tsMs }) };
-    assert(pending.approvedBy.size <= limits.approversMax + 1, "a decoder takes all signatures");
+    const pending = { ...before, approvedBy: withApproval(policy, before, { by: approver, tsMs }) };
+    assert(
+      pending.approvedBy.size <= limits.approversMax + 1,
+      "the decoder accepts this many signatures",
+    );
     this.#pending.set(pending);
     yield* this.#pending.runUnit(pending, () => this.#publishIfReady(pending));
   }
@@ -334,7 +352,7 @@ export class Execution {
     }
   }
 
-  /** Applies an update. Checks its rights again, since the policy may have changed after it was accepted. */
+  /** Applies an update. Checks its permissions again, because the policy may have changed since it was accepted. */
   *#publish(update: SignedUpdate): Executing<void> {
     assert(this.#pending.has(update.id), "only a pending update is published");
     if (this.#gate.isWaiting(update.id)) return;
@@ -356,8 +374,8 @@ export class Execution {
       applied.root === undefined
         ? undefined
         : { kind: "directory" as const, root: applied.root, count: applied.count };
-    const now = this.#store.edit(trees, new Map([[update.record.tree, entry]]));
-    this.#ledger.state = { ...this.#ledger.state, trees: now?.root };
+    const newTrees = this.#store.edit(trees, new Map([[update.record.tree, entry]]));
+    this.#ledger.state = { ...this.#ledger.state, trees: newTrees?.root };
     const { approvedBy = [] } = this.#pending.get(update.id) ?? {};
     if (signed !== undefined) this.#pending.finish(signed, "published", { sharesNextHeight: true });
     this.#pending.finish(update, "published");
@@ -369,31 +387,34 @@ export class Execution {
     });
   }
 
-  /** What an update changes; `undefined` if it was refused, or has to wait. */
+  /**
+   * Returns an update's change list after checking permissions and the commit's budget; `undefined` if it is refused or
+   * must wait.
+   */
   *#allowedChanges(update: SignedUpdate): Executing<ChangeList | undefined> {
-    if (!this.#isPermitted(update)) return this.#refuse(update, "not-permitted");
+    if (!this.#isPermitted(update)) return this.#refuseOrDefer(update, "not-permitted");
     const { publisher, changes: list } = update.record;
     const refusal = yield* this.#embargoes.refusal(update);
     if (refusal !== undefined) return this.#pending.finish(update, refusal);
-    if (!this.#room.takeBytes(publisher, list.bytes)) return this.#refuse(update, "busy");
+    if (!this.#budget.takeBytes(publisher, list.bytes)) return this.#refuseOrDefer(update, "busy");
     const encoded = yield* this.#pending.loadChanges(update);
     const changes = yield* encoded.read();
-    const isTrue =
+    const matchesRecord =
       changes.ok &&
       changes.value.tree === update.record.tree &&
       encoded.bytes.length === list.bytes;
-    if (!isTrue) return this.#pending.finish(update, "malformed");
-    if (!this.#room.takeChanges(publisher, changes.value.changes.length))
-      return this.#refuse(update, "busy");
+    if (!matchesRecord) return this.#pending.finish(update, "malformed");
+    if (!this.#budget.takeChanges(publisher, changes.value.changes.length))
+      return this.#refuseOrDefer(update, "busy");
     const { policy, tsMs } = this.#ledger.state;
     const paths = changes.value.changes.map(({ path }) => path);
     if (forbiddenPath(policy, update.record, { tsMs, paths }) !== undefined)
-      return this.#refuse(update, "not-permitted");
+      return this.#refuseOrDefer(update, "not-permitted");
     return changes.value;
   }
 
-  /** Refuses an update for what may change. One that an embargo released waits until it does. */
-  #refuse(update: SignedUpdate, outcome: OutcomeCode): undefined {
+  /** Refuses an update for a temporary reason. An update that execution itself issued stays pending instead. */
+  #refuseOrDefer(update: SignedUpdate, outcome: OutcomeCode): undefined {
     if (!this.#isIssuedByExecution(update.record)) this.#pending.finish(update, outcome);
   }
 }

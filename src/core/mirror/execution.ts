@@ -38,7 +38,7 @@ export interface MirrorView {
   readonly knownSkips?: ((commit: number) => readonly SkipLeaf[]) | undefined;
 }
 
-/** What execution knows of its network; the same at every host. */
+/** The network parameters that execution needs. They are the same at every host. */
 export interface MirrorConfig {
   readonly group: Digest;
   /** Its own group and those it split from. Records that publishers signed for them are accepted. */
@@ -46,11 +46,11 @@ export interface MirrorConfig {
   readonly verifier: Verifier;
   /** Writers that must hold an update before it is published. */
   readonly heldQuorum: number;
-  /** Reads and judges statements about hosts. */
+  /** Verifies evidence and opinions about hosts. */
   readonly court: HostJudge;
   /** The current epoch. */
   readonly configuration: EpochConfiguration;
-  /** An epoch of this group, up to the current one. */
+  /** Returns the configuration of an epoch of this group, up to the current one. */
   readonly configurationOf: (epoch: number) => EpochConfiguration | undefined;
   /** `undefined` in the first epoch, which the genesis names. */
   readonly configurationDigest: Digest | undefined;
@@ -58,9 +58,9 @@ export interface MirrorConfig {
   readonly algorithms: readonly Algorithm[];
   /** Order time at which the epoch began, milliseconds. */
   readonly startMs: number;
-  /** Whether updates may be sealed. */
+  /** Whether the network supports embargoes. */
   readonly hasEmbargoes: (at: RuleContext) => boolean;
-  /** Whether the writers may hold keys together. */
+  /** Whether the network supports threshold keys. */
   readonly hasJointKeys: (at: RuleContext) => boolean;
   /** The writer with this node key. */
   readonly authorOf: (key: PublicKey) => Author | undefined;
@@ -69,8 +69,9 @@ export interface MirrorConfig {
 /** Something that a batch did and that the host may have to act on. */
 export type MirrorEvent =
   /**
-   * An update was accepted: the host fetches its content, then orders `held`. `author` has it; all hosts have the content of
-   * an ended embargo, and nobody in particular.
+   * An update was accepted: the host fetches its content, then orders its availability vote (`held`). `author` is a
+   * writer that has the content. It is `undefined` for an update that an embargo released, whose content all hosts
+   * have.
    */
   | {
       readonly type: "accepted";
@@ -86,11 +87,11 @@ export type MirrorEvent =
     }
   | { readonly type: "height"; readonly record: HeightRecord }
   | { readonly type: "checkpoint-due"; readonly due: DueRecord }
-  /** What is known of the next epoch changed. */
+  /** The preparations for the next epoch changed. */
   | { readonly type: "membership" }
   /** An embargo began, changed or ended. */
   | { readonly type: "embargo" }
-  /** An embargo has ended. `trees` still has its sealed tree, which `key` decrypts. */
+  /** An embargo was decrypted. `trees` still has its sealed tree, which `key` decrypts. */
   | {
       readonly type: "unsealed";
       readonly tree: string;
@@ -99,17 +100,20 @@ export type MirrorEvent =
       /** The updates that it releases. */
       readonly updates: readonly Digest[];
     }
-  /** The holder of a share signed a false proof. */
+  /** The holder of an embargo share signed an invalid proof. */
   | { readonly type: "false-share"; readonly word: SignedWord }
-  /** The writers made a key that none of them has alone. */
+  /** A threshold key was generated or imported. */
   | { readonly type: "joint-key"; readonly name: string; readonly publicKey: PublicKey }
-  /** A writer lied about its share in a joint key, or about another's. `about` is what its word refers to. */
+  /**
+   * A writer sent an invalid dealing or signature share, or a complaint, which proves either the dealer or itself
+   * faulty. The event includes the dealing or attempt to which the message refers.
+   */
   | {
       readonly type: "false-part";
       readonly word: SignedJointWord;
       readonly about: Uint8Array;
     }
-  /** This commit is the last of its epoch. `leaf` is the index of the leaf that says so. */
+  /** This commit is the last of its epoch. `leaf` is the index of the leaf that records that. */
   | {
       readonly type: "epoch-ended";
       readonly next: EpochConfiguration;
@@ -125,7 +129,7 @@ export type MirrorEvent =
 /** Writes to the store; `undefined` removes a key. */
 export type Writes = ReadonlyMap<string, Uint8Array | undefined>;
 
-/** What a batch did. */
+/** The result of executing a batch. */
 export interface Executed {
   readonly state: MirrorState;
   readonly writes: Writes;

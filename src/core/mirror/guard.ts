@@ -23,19 +23,19 @@ interface Environment {
 export function executing(
   state: MirrorState,
   batch: OrderedBatch,
-  use: Environment,
+  environment: Environment,
 ): Executing<Executed> {
   assert(batch.index === state.commit.index + 1, "batches execute in order");
   assert(state.membership.next === undefined, "an epoch that has ended executes nothing");
-  assert(use.config.heldQuorum > 0, "a published update has holders");
+  assert(environment.config.heldQuorum > 0, "a published update has holders");
   return batch.applications === 0 && batch.messages.length === 0
     ? executingEmpty(state, batch)
-    : executingGuarded(state, batch, use);
+    : executingGuarded(state, batch, environment);
 }
 
 /**
- * An empty commit changes only the commit index and the time: idle rounds must cost next to nothing, and in a quiet
- * network nobody votes for them, so no reader could follow what they did.
+ * An empty commit changes only the commit index and the time. Idle rounds must cost almost nothing, and in an idle
+ * network no writer certifies them, so a reader could not verify any other effect.
  */
 // biome-ignore lint/correctness/useYield: it is complete after one step
 function* executingEmpty(
@@ -49,16 +49,21 @@ function* executingEmpty(
 function* executingGuarded(
   state: MirrorState,
   batch: OrderedBatch,
-  use: Environment,
+  environment: Environment,
 ): Executing<Executed> {
-  const skips = new SkipSet(knownSkips(batch, use));
-  const view = new WatchedView(use.view);
+  const skips = new SkipSet(knownSkips(batch, environment));
+  const view = new WatchedView(environment.view);
   let checksEachUnit = false;
   for (;;) {
     try {
-      const done = yield* attempt(state, batch, { ...use, view, skips, checksEachUnit });
+      const executed = yield* attempt(state, batch, {
+        ...environment,
+        view,
+        skips,
+        checksEachUnit,
+      });
       view.throwIfFailed();
-      return done;
+      return executed;
     } catch (error) {
       view.throwIfFailed();
       // The check of the whole batch does not tell which unit wrote the value.
@@ -71,14 +76,14 @@ function* executingGuarded(
 function* attempt(
   state: MirrorState,
   batch: OrderedBatch,
-  use: Environment & { readonly skips: SkipSet; readonly checksEachUnit: boolean },
+  environment: Environment & { readonly skips: SkipSet; readonly checksEachUnit: boolean },
 ): Executing<Executed> {
-  use.skips.beginAttempt();
+  environment.skips.beginAttempt();
   const check = hasRule("checkedWrites", state) ? new WriteCheck(state) : undefined;
-  const unitCheck = use.checksEachUnit ? check : undefined;
-  const done = yield* new Execution(state, batch, { ...use, unitCheck }).execute();
-  if (check !== undefined) yield* check.verify(done);
-  return done;
+  const unitCheck = environment.checksEachUnit ? check : undefined;
+  const executed = yield* new Execution(state, batch, { ...environment, unitCheck }).execute();
+  if (check !== undefined) yield* check.verify(executed);
+  return executed;
 }
 
 function knownSkips(batch: OrderedBatch, { view, config }: Environment): readonly ExecutionUnit[] {
@@ -87,7 +92,7 @@ function knownSkips(batch: OrderedBatch, { view, config }: Environment): readonl
   );
 }
 
-/** Whether an error is about this host's store or memory, so that other hosts do not have it. */
+/** Whether an error comes from this host's store or memory, so that other hosts would not see it. */
 function isLocal(error: unknown): boolean {
   const isOutOfMemory = error instanceof RangeError && error.message.includes("allocation failed");
   return isOutOfMemory || error instanceof MissingNodeError;

@@ -1,3 +1,15 @@
+/**
+ * The replicated state machine. `executing` applies an `OrderedBatch` to a `MirrorState`, and returns the new state, store
+ * writes and events, identically on every host. Read `execute.ts` first. Beside it are the store keys, the leaves of the
+ * transparency log, state snapshots, and the code that skips an execution unit that throws.
+ *
+ * - `tree/`: paths, directories (Merkle tries) and change lists.
+ * - `update/`: signed updates, the policy, quotas and pending updates.
+ * - `governance/`: administrators' changes, the next epoch, and convictions.
+ * - `embargo/`: embargoed releases, with the resharing of their keys and their decryption.
+ * - `threshold/`: threshold keys: distributed key generation (DKG), resharing, FROST signing and signing rules.
+ */
+
 export {
   type Appended,
   type AppendRecord,

@@ -1,14 +1,14 @@
 import { assert, type Digest, type Height, type PublicKey } from "../base/index.ts";
 import { sha256Text } from "../crypto/index.ts";
 
-/** A number as it stands in keys: hexadecimal of fixed width, so that keys of one kind sort by their numbers. */
+/** Formats a number for a store key: fixed-width hexadecimal, so that keys of one kind sort numerically. */
 export function padded(value: number): string {
   return value.toString(16).padStart(12, "0");
 }
 
 /**
- * First letter of the keys of each kind. `app/host/store/keys.ts` has those of the host's log. `b` and `f` belong to the blobs
- * (`io/storage`).
+ * The first letter of each kind of store key. `app/host/store/keys.ts` has those of the host's write-ahead log. `b` and
+ * `f` belong to the blobs (`io/storage`).
  */
 export const keySpaces = {
   node: "n",
@@ -25,7 +25,7 @@ export const keySpaces = {
   conviction: "x",
   readerProof: "y",
   appender: "z",
-  appenderTurn: "j",
+  appenderSlot: "j",
   appended: "d",
   messages: "a",
   hop: "g",
@@ -33,7 +33,7 @@ export const keySpaces = {
   skip: "S",
   file: "w",
   seal: "i",
-  jointKey: "J",
+  thresholdKey: "J",
 } as const;
 
 const spaces = Object.values(keySpaces);
@@ -43,7 +43,7 @@ assert(
   "snapshots tell the kinds of keys by one letter",
 );
 
-/** Keys of the store, by the value that each one has. */
+/** The keys of the state store. Each comment describes the value under the key. */
 export const stateKeys = {
   /** The whole {@link MirrorState}. */
   mirror: "mirror",
@@ -54,7 +54,7 @@ export const stateKeys = {
   leaf: (index: number): string => `${keySpaces.leaf}/${padded(index)}`,
   hash: (level: number, index: number): string =>
     `${keySpaces.hash}/${level.toString(16).padStart(2, "0")}/${padded(index)}`,
-  /** When a path changed at one of the heights that changed it. `path` is a {@link hashedPath}. */
+  /** The time at which a path changed, for one of the heights that changed it. `path` is a {@link hashedPath}. */
   history: (path: string, height: Height | number): string =>
     `${keySpaces.history}/${path}/${padded(height)}`,
   /** When a path last changed. */
@@ -65,7 +65,7 @@ export const stateKeys = {
   checkpoint: (size: number): string => `${keySpaces.checkpoint}/${padded(size)}`,
   /** An ordered proof of misbehaviour. */
   evidence: (id: Digest): string => `${keySpaces.evidence}/${id}`,
-  /** Marks a misdeed as proven, by the hash of its name. */
+  /** Marks an offence as proven, by the hash of its name. */
   offence: (hash: Digest): string => `${keySpaces.offence}/${hash}`,
   /** A copy of the {@link SkipLeaf} with this index in the log, so that skips can be listed. */
   skip: (leaf: number): string => `${keySpaces.skip}/${padded(leaf)}`,
@@ -77,49 +77,52 @@ export const stateKeys = {
   certifiedState: "meta/certified-state",
   /** Digest of the policy at the newest checkpoint of a height, if the height was made under another policy. */
   latestPolicy: (height: Height | number): string => `meta/policy/${padded(height)}`,
-  /** The newest height up to which all content is stored here. */
+  /** The newest height up to which this host stores all content. */
   complete: "meta/complete",
   /** The height with which this host began, as long as content of earlier heights is missing. */
   begun: "meta/begun",
-  /** The heights whose content is kept here. */
+  /** The heights whose content this host retains. */
   kept: "meta/kept",
-  /** The trees that are complete here, and those taken on because others lack them: see `app/host/retention/holdings.ts`. */
+  /**
+   * The trees that this host stores completely, and those that it adopted because they had too few copies
+   * (`app/host/retention`).
+   */
   holding: "meta/holding",
   /** The last blob that the scrubber read. */
   scrubbed: "meta/scrubbed",
   /** Proof that the network was refounded while its committee lived. It stops ordering until an operator decides. */
   contested: "meta/contested",
-  /** Such refoundings on which an operator has decided here, by their documents. */
+  /** The contested refoundings that this host's operator has resolved, by their documents. */
   decided: "meta/decided",
-  /** Founding documents of the known groups with the same past. */
+  /** Founding documents of the known groups with the same history. */
   splits: "meta/splits",
   /** The {@link ConvictionRecord} of a host. */
   conviction: (culprit: PublicKey): string => `${keySpaces.conviction}/${culprit}`,
   /** A slot for the {@link ReaderProof} that a writer reported. */
-  readerProof: (reporter: number, place: number): string =>
-    `${keySpaces.readerProof}/${padded(reporter)}/${padded(place)}`,
+  readerProof: (reporter: number, slot: number): string =>
+    `${keySpaces.readerProof}/${padded(reporter)}/${padded(slot)}`,
   /** The last records of a client of the broadcast. */
   appender: (client: PublicKey): string => `${keySpaces.appender}/${client}`,
-  /** The client that used this slot last: decides which client is forgotten. */
-  appenderTurn: (turn: number): string => `${keySpaces.appenderTurn}/${padded(turn)}`,
+  /** The client that last used this slot. It decides which client is evicted. */
+  appenderTurn: (slot: number): string => `${keySpaces.appenderSlot}/${padded(slot)}`,
   /** For each client record of a commit, whether it was new or a repetition. */
   appended: (commit: number): string => `${keySpaces.appended}/${padded(commit)}`,
-  /** The hop out of an epoch of a group into the next one. */
+  /** The hop (epoch-change proof) from an epoch of a group to the next one. */
   hop: (group: Digest, epoch: number): string => `${keySpaces.hop}/${group}/${padded(epoch)}`,
   /** The {@link SnapshotRecord} of the state with which an epoch began. */
   snapshot: (epoch: number): string => `${keySpaces.snapshot}/${padded(epoch)}`,
-  /** Who has the shares of a joint key, who had them before, and to whom they are being dealt. */
-  jointNow: (name: string): string => `${keySpaces.jointKey}/now/${name}`,
+  /** A threshold key's current {@link Sharing}, its earlier sharings, and its running DKG or resharing session. */
+  jointNow: (name: string): string => `${keySpaces.thresholdKey}/now/${name}`,
   jointBefore: (name: string, slot = 0): string =>
-    `${keySpaces.jointKey}/before/${name}${slot === 0 ? "" : `/${slot}`}`,
-  jointNext: (name: string): string => `${keySpaces.jointKey}/next/${name}`,
-  /** The session in which the holders in a slot of `jointBefore` reshare. */
+    `${keySpaces.thresholdKey}/before/${name}${slot === 0 ? "" : `/${slot}`}`,
+  jointNext: (name: string): string => `${keySpaces.thresholdKey}/next/${name}`,
+  /** The session in which the holders of the fallback sharing in a slot reshare. */
   jointRepair: (name: string, slot: number): string =>
-    `${keySpaces.jointKey}/repair/${name}/${slot}`,
+    `${keySpaces.thresholdKey}/repair/${name}/${slot}`,
   /** The {@link Signing} with this id. */
-  signing: (id: Digest): string => `${keySpaces.jointKey}/signing/${id}`,
-  /** The newest checkpoint that a joint key signed. */
-  signedCheckpoint: (name: string): string => `${keySpaces.jointKey}/checkpoint/${name}`,
+  signing: (id: Digest): string => `${keySpaces.thresholdKey}/signing/${id}`,
+  /** The newest checkpoint that a threshold key signed. */
+  signedCheckpoint: (name: string): string => `${keySpaces.thresholdKey}/checkpoint/${name}`,
   /** The {@link Seal} of an embargo. */
   seal: (id: Digest): string => `${keySpaces.seal}/${id}`,
   /** A path, `TREE/path`, at which a file with this digest was published at a height. */
@@ -128,7 +131,7 @@ export const stateKeys = {
   /** A path at which a file of this name was published. */
   fileNamed: (name: string, path: string): string =>
     `${keySpaces.file}/name/${shortHash(name)}/${shortHash(path)}`,
-  /** Prefix of all names of files. */
+  /** The prefix of all keys of the index of file names. */
   fileNames: (): string => `${keySpaces.file}/name/`,
   /** The newest height whose files can be found by digest and name. */
   indexed: "meta/indexed",
@@ -136,12 +139,15 @@ export const stateKeys = {
   messages: (index: number): string => `${keySpaces.messages}/${padded(index)}`,
 } as const;
 
-/** Stands for a path of a tree in keys: the first 20 bytes of a SHA-256, in hexadecimal. */
+/** Represents a path of a tree in store keys: the first 20 bytes of a SHA-256, in hexadecimal. */
 export function hashedPath(tree: string, path: string): string {
   return sha256Text(`${tree}/${path}`).slice(0, 40);
 }
 
-/** Stands for text in keys of indexes, whose entries are compared with what they refer to. Empty text has none. */
+/**
+ * Represents text in index keys. Collisions are harmless, because entries are checked against their targets. Empty text
+ * stays empty.
+ */
 function shortHash(text: string): string {
   return text === "" ? "" : sha256Text(text).slice(0, 16);
 }

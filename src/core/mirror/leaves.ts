@@ -17,7 +17,7 @@ import { taggedDigest } from "../crypto/index.ts";
 import { type EpochLeaf, epochLeafShape } from "./governance/membership.ts";
 import { type SkipLeaf, skipLeafFields, skipLeafShape } from "./skips.ts";
 
-/** A leaf of the log. Execution appends them in order (`dag.md` §13). */
+/** A leaf of the transparency log. Execution appends them in order (`dag.md` §13). */
 export type LogLeaf =
   | {
       readonly kind: "commit";
@@ -32,7 +32,7 @@ export type LogLeaf =
       readonly tree: string;
       readonly changes: Digest;
       readonly outcome: OutcomeCode;
-      /** The height that it made; 0 if it was refused. */
+      /** The height that it created; 0 if it was refused. */
       readonly height: Height;
       /** Conflicting paths, if the outcome is `conflict`. */
       readonly conflicts: readonly string[];
@@ -56,7 +56,7 @@ export type LogLeaf =
       readonly kind: "evidence";
       readonly id: Digest;
       readonly culprit: PublicKey;
-      /** Number of the kind of misdeed. */
+      /** The code of the kind of misbehaviour. */
       readonly of: number;
     }
   /** An administrator pardoned a convicted host. `id` names the last proof against it. */
@@ -68,7 +68,7 @@ export type LogLeaf =
       readonly kind: "change";
       readonly id: Digest;
       readonly outcome: OutcomeCode;
-      /** The height it made, for a grant; 0 otherwise. */
+      /** The height that it created, for a grant; 0 otherwise. */
       readonly height: Height;
     }
   | EpochLeaf
@@ -79,10 +79,13 @@ export type LogLeaf =
       readonly epoch: number;
       readonly configuration: Digest;
       readonly timeMs: number;
-      /** Digest of what the administrators signed. The hop has their signatures, which may differ between copies. */
+      /**
+       * Digest of what the administrators signed. The hop (epoch-change proof) has their signatures, which may differ
+       * between copies.
+       */
       readonly document: Digest;
     }
-  /** A quorum has the whole state with which an epoch began, under this name. */
+  /** A quorum has the snapshot with this digest of the state with which an epoch began. */
   | ({ readonly kind: "snapshot"; readonly epoch: number } & SnapshotRef);
 
 /** Outcomes of updates and changes. Leaves and records store the index, so the order never changes. */
@@ -108,22 +111,22 @@ assert(
 );
 assert(
   limits.conflictPathsMax <= 100 && limits.pathBytesMax <= 4096 && limits.treeNameBytesMax <= 64,
-  "a decoder takes every refusal",
+  "the decoder accepts every refusal",
 );
 
 /** The bytes of a leaf, as they are hashed into the log. */
 export function encodeLeaf(leaf: LogLeaf): Uint8Array {
   assert(
     !("outcome" in leaf) || leaf.outcome === "published" || leaf.height === 0,
-    "only what is published makes a height",
+    "only a published change creates a height",
   );
   assert(!("epoch" in leaf) || leaf.kind === "skip" || leaf.epoch > 0, "no leaf begins epoch 0");
-  const bytes = bytesOf(leaf);
+  const bytes = leafBytes(leaf);
   assert(bytes.length < 65_536, "a leaf fits C2SP tlog-tiles");
   return bytes;
 }
 
-function bytesOf(leaf: LogLeaf): Uint8Array {
+function leafBytes(leaf: LogLeaf): Uint8Array {
   switch (leaf.kind) {
     case "commit":
       return encode([0, leaf.index, fromHex(leaf.digest), leaf.tsMs]);
@@ -222,12 +225,12 @@ const leafShapes: readonly Shape<LogLeaf>[] = [
     };
   },
   (value, what) => {
-    const [, id, culprit, of] = fields(4)(value, what);
+    const [, id, culprit, misbehaviourCode] = fields(4)(value, what);
     return {
       kind: "evidence",
       id: digest(id, `${what}.id`),
       culprit: publicKey(culprit, `${what}.culprit`),
-      of: natural(255)(of, `${what}.of`),
+      of: natural(255)(misbehaviourCode, `${what}.of`),
     };
   },
   (value, what) => {
@@ -285,7 +288,7 @@ const leafShape: Shape<LogLeaf> = (value, what) => {
   return shape(value, what);
 };
 
-/** Reads a leaf of any origin. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes an untrusted leaf. Faults: MALFORMED_*, NOT_CANONICAL. */
 export function decodeLeaf(bytes: Uint8Array): ReturnType<typeof read<LogLeaf>> {
   return read(bytes, leafShape, "leaf");
 }

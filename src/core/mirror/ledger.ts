@@ -16,7 +16,7 @@ import type { SkipLeaf, Skipped } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
 import { policyDigest } from "./update/policy.ts";
 
-/** Events that somebody waits to see certified: they make a checkpoint due at once. Bound: constant: three kinds. */
+/** Events that a client waits to see certified. They make a checkpoint due at once. Bound: a constant. */
 const awaitedEvents: ReadonlySet<MirrorEvent["type"]> = new Set([
   "finished",
   "convicted",
@@ -27,7 +27,7 @@ const awaitedEvents: ReadonlySet<MirrorEvent["type"]> = new Set([
 /** Order time between two checkpoints when only application messages flow. */
 const checkpointEveryMs = 1000;
 
-/** Returns a log with one more leaf, and the writes that store the leaf and its hashes. */
+/** Returns the transparency log with one more leaf, and the writes that store the leaf and its hashes. */
 export function withLeaf(
   log: MirrorState["log"],
   leaf: LogLeaf,
@@ -39,11 +39,14 @@ export function withLeaf(
   return { log: frontier, writes };
 }
 
-/** Collects the effects of one batch: the new state, writes to the store, and events. Either all take place or none. */
+/** Collects the effects of one batch: the new state, writes to the store, and events. They take effect atomically. */
 export class Ledger {
-  /** Bound: one batch: `PublishingRoom` (lists of 256 MiB and a million changes per publisher, twice that in total). */
+  /**
+   * Bound: the writes of one batch, which `PublishingBudget` limits to change lists of 256 MiB and a million changes
+   * per publisher, and twice that in total.
+   */
   readonly writes: Map<string, Uint8Array | undefined> = new KindedMap();
-  /** Bound: one call: a few per message in one commit (`commitBytesMax`). */
+  /** Bound: a few events per message of one commit (`commitBytesMax`). */
   readonly events: MirrorEvent[] = [];
   readonly #view: MirrorView;
   readonly #configuration: Digest | undefined;
@@ -61,18 +64,18 @@ export class Ledger {
     this.#configuration = configuration;
   }
 
-  /** What only grows within a batch. */
+  /** Checks the values that must never decrease within a batch. */
   #assertInvariants(): void {
     const before = this.#before;
     const { log, height, policy, opinions, origins, readerProofs, appends } = this.state;
     const hasLeaves = log.size > before.log.size;
     assert(hasLeaves === (this.#lastLeaf !== undefined), "only the ledger appends leaves");
     assert(log.size >= height, "every height has a leaf");
-    assert(policy.version >= before.policy.version, "a policy gives way to a newer one");
-    assert(opinions.size >= before.opinions.size, "an opinion gives way to a newer one");
+    assert(policy.version >= before.policy.version, "the policy version never decreases");
+    assert(opinions.size >= before.opinions.size, "opinions are replaced, never removed");
     assert(origins.size >= before.origins.size, "an admitted group stays admitted");
     assert(readerProofs.size >= before.readerProofs.size, "a reporter keeps its slots");
-    assert(appends >= before.appends, "records of clients are counted up");
+    assert(appends >= before.appends, "the count of client records never decreases");
   }
 
   get(key: string): Uint8Array | undefined {
@@ -90,14 +93,14 @@ export class Ledger {
   }
 
   /** Applies the effect of an ordered message about a host. */
-  take(about: Extract<AboutHost, { kind: "taken" }>): void {
-    assert(about.state.log === this.state.log, "only the ledger appends to the log");
-    assert(about.state.height === this.state.height, "no message about a host raises the height");
-    assert(about.leaf !== undefined || about.writes === undefined, "writes name their leaf");
-    this.state = about.state;
-    const leaf = about.leaf === undefined ? 0 : this.append(about.leaf);
-    for (const [key, value] of about.writes?.(leaf) ?? []) this.writes.set(key, value);
-    this.events.push(about.event);
+  take(effect: Extract<AboutHost, { kind: "taken" }>): void {
+    assert(effect.state.log === this.state.log, "only the ledger appends to the log");
+    assert(effect.state.height === this.state.height, "no message about a host raises the height");
+    assert(effect.leaf !== undefined || effect.writes === undefined, "writes name their leaf");
+    this.state = effect.state;
+    const leaf = effect.leaf === undefined ? 0 : this.append(effect.leaf);
+    for (const [key, value] of effect.writes?.(leaf) ?? []) this.writes.set(key, value);
+    this.events.push(effect.event);
     this.#assertInvariants();
   }
 
@@ -113,15 +116,25 @@ export class Ledger {
     this.events.push({ type: "skipped", skip, cause });
   }
 
-  /** Raises the height: appends a leaf for the state after this change, and records what made it. */
-  rise(by: Pick<HeightRecord, "by" | "tree" | "changes" | "changesBytes">): void {
+  /** Raises the height: appends a leaf for the state after this change, and records its cause. */
+  rise(cause: Pick<HeightRecord, "by" | "tree" | "changes" | "changesBytes">): void {
     const { tsMs, trees, policy } = this.state;
     const height = Height(this.state.height + 1);
     this.state = { ...this.state, height };
     assert(this.get(stateKeys.height(height)) === undefined, "a height is made once");
-    assert((by.tree === "") === (by.changes === undefined), "only a policy change names no tree");
+    assert(
+      (cause.tree === "") === (cause.changes === undefined),
+      "only a policy change names no tree",
+    );
     const leaf = this.#appendState();
-    const record: HeightRecord = { height, trees, policy: policyDigest(policy), tsMs, leaf, ...by };
+    const record: HeightRecord = {
+      height,
+      trees,
+      policy: policyDigest(policy),
+      tsMs,
+      leaf,
+      ...cause,
+    };
     this.writes.set(stateKeys.height(height), encodeHeightRecord(record));
     this.events.push({ type: "height", record });
   }
@@ -133,8 +146,10 @@ export class Ledger {
     return this.append({ kind: "state", height, state, tsMs });
   }
 
-  /** A new epoch may have other administrators, and thus another policy than the one under which the height was made. */
-  #keepPolicy(): void {
+  /**
+   * Stores the policy's digest if it differs from the one at this height. A new epoch may have other administrators.
+   */
+  #recordPolicyIfChanged(): void {
     const { height, policy } = this.state;
     const stored = this.get(stateKeys.height(height));
     const record = stored === undefined ? undefined : decodeHeightRecord(stored);
@@ -159,18 +174,18 @@ export class Ledger {
   }
 
   /**
-   * Makes a checkpoint due if the epoch ends, somebody waits for one, or the last one is old. All hosts choose the same
+   * Makes a checkpoint due if the epoch ends, a client waits for one, or the last one is old. All hosts choose the same
    * sizes of the log, so that their cosignatures match (`dag.md` §13).
    */
   checkpoint(): void {
     const { tsMs, checkpointMs, membership } = this.state;
     const end = membership.next === undefined ? undefined : this.#endEpoch(membership.next);
-    const finished = end !== undefined || this.events.some(({ type }) => awaitedEvents.has(type));
-    if (!finished && tsMs < checkpointMs + checkpointEveryMs) return;
+    const isAwaited = end !== undefined || this.events.some(({ type }) => awaitedEvents.has(type));
+    if (!isAwaited && tsMs < checkpointMs + checkpointEveryMs) return;
     // A certified log ends with the state, so a client notices when it is shown an older state as the newest.
     if (this.#lastLeaf !== "state") {
       this.#appendState();
-      this.#keepPolicy();
+      this.#recordPolicyIfChanged();
     }
     const isClosing = end === undefined || this.state.log.size === end + 2;
     assert(isClosing, "only the state follows the leaf that ends an epoch");

@@ -23,7 +23,7 @@ export interface HeightRecord {
   readonly tsMs: number;
   /** Index of its state leaf in the log. */
   readonly leaf: number;
-  /** Identity of the update or policy change that made it. */
+  /** The id of the update or policy change that created it. */
   readonly by: Digest;
   /** The tree it changed, or "" for a policy change. */
   readonly tree: string;
@@ -36,9 +36,9 @@ export interface HeightRecord {
 export function encodeHeightRecord(record: HeightRecord): Uint8Array {
   const isUpdate = record.changes !== undefined;
   assert(record.height > 0, "the empty state has no record");
-  assert(isUpdate === (record.tree !== ""), "updates alone change a tree");
-  assert(isUpdate === record.changesBytes > 0, "updates alone have a change list");
-  assert(record.tree.length <= limits.treeNameBytesMax, "a decoder takes the tree's name");
+  assert(isUpdate === (record.tree !== ""), "only updates change a tree");
+  assert(isUpdate === record.changesBytes > 0, "only updates have a change list");
+  assert(record.tree.length <= limits.treeNameBytesMax, "the decoder accepts the tree's name");
   return encode([
     record.height,
     record.trees === undefined ? null : fromHex(record.trees),
@@ -73,7 +73,7 @@ export function decodeHeightRecord(encoded: Uint8Array): ReturnType<typeof read<
   return read(encoded, heightShape, "height record");
 }
 
-/** The outcome of a signed record, as the state store keeps it. Because of it, a resubmission has no effect. */
+/** The stored outcome of a signed record. It makes a resubmission of the record have no effect. */
 export interface OutcomeRecord {
   readonly outcome: OutcomeCode;
   readonly height: Height;
@@ -90,9 +90,9 @@ assert(limits.messageBytesMax <= wireBytesMax, "every ordered message can be sto
 
 export function encodeOutcome(record: OutcomeRecord): Uint8Array {
   const isPublished = record.outcome === "published";
-  assert(isPublished || record.height === 0, "only what is published makes a height");
+  assert(isPublished || record.height === 0, "only a published change creates a height");
   assert(record.conflicts.length <= limits.conflictPathsMax, "a record names few conflicts");
-  assert(record.wire.length <= wireBytesMax, "a decoder takes the signed record");
+  assert(record.wire.length <= wireBytesMax, "the decoder accepts the signed record");
   return encode([
     outcomeCodes.indexOf(record.outcome),
     record.height,
@@ -120,7 +120,9 @@ export function decodeOutcome(encoded: Uint8Array): ReturnType<typeof read<Outco
   return read(encoded, outcomeShape, "outcome");
 }
 
-/** A checkpoint that is due: size and root of the log, the newest height and the last commit there. */
+/**
+ * A checkpoint that is due: the size and root of the transparency log, and the newest height and commit that it covers.
+ */
 export interface DueRecord {
   readonly size: number;
   readonly root: Uint8Array;
@@ -151,12 +153,12 @@ export function decodeDue(encoded: Uint8Array): ReturnType<typeof read<DueRecord
 
 /** The convictions of a host, as the state store keeps them. */
 export interface ConvictionRecord {
-  /** Misdeeds proven since the last pardon; 0 after one. */
+  /** Offences proven since the last pardon; 0 after one. */
   readonly count: number;
   /** Identity of the last proof, and the index of its leaf in the log. */
   readonly evidence: Digest;
   readonly leaf: number;
-  /** Number of the kind of misdeed. */
+  /** The code of the kind of misbehaviour. */
   readonly of: number;
   /** Order time, milliseconds. */
   readonly tsMs: number;
@@ -165,20 +167,20 @@ export interface ConvictionRecord {
 }
 
 export function encodeConviction(record: ConvictionRecord): Uint8Array {
-  const { count, evidence, leaf, of, tsMs, pardon } = record;
-  assert((count === 0) === (pardon !== ""), "a pardon clears the count of misdeeds");
+  const { count, evidence, leaf, of: misbehaviourCode, tsMs, pardon } = record;
+  assert((count === 0) === (pardon !== ""), "a pardon clears the count of offences");
   assert(count <= limits.evidencePerHostMax, "the proofs against a host are bounded");
-  assert(pardon.length <= limits.reasonBytesMax, "a decoder takes the reason of a pardon");
-  return encode([count, fromHex(evidence), leaf, of, tsMs, pardon]);
+  assert(pardon.length <= limits.reasonBytesMax, "the decoder accepts the reason of a pardon");
+  return encode([count, fromHex(evidence), leaf, misbehaviourCode, tsMs, pardon]);
 }
 
 const convictionShape: Shape<ConvictionRecord> = (value, what) => {
-  const [count, evidence, leaf, of, tsMs, pardon] = fields(6)(value, what);
+  const [count, evidence, leaf, misbehaviourCode, tsMs, pardon] = fields(6)(value, what);
   return {
     count: natural()(count, `${what}.count`),
     evidence: digest(evidence, `${what}.evidence`),
     leaf: natural()(leaf, `${what}.leaf`),
-    of: natural(255)(of, `${what}.of`),
+    of: natural(255)(misbehaviourCode, `${what}.of`),
     tsMs: natural()(tsMs, `${what}.tsMs`),
     pardon: text(limits.reasonBytesMax)(pardon, `${what}.pardon`),
   };
@@ -189,12 +191,12 @@ export function decodeConviction(encoded: Uint8Array): ReturnType<typeof read<Co
   return read(encoded, convictionShape, "conviction");
 }
 
-/** A proof against a host that is no writer, as kept in one of the slots of the writer that reported it. */
+/** A proof against a host that is not a writer, as kept in one of the slots of the writer that reported it. */
 export interface ReaderProof {
   readonly culprit: PublicKey;
   /** Identity of the evidence. */
   readonly id: Digest;
-  /** Key of the state store that marks the misdeed as proven. */
+  /** The store key that marks the offence as proven. */
   readonly offence: string;
 }
 

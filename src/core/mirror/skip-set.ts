@@ -7,8 +7,8 @@ import type { PendingUpdate } from "./state.ts";
 import { messageKinds } from "./update/update.ts";
 
 /**
- * Messages of one author and kind, or updates of one publisher, that a batch skips one by one. After that it skips all of
- * them. Each skip executes the batch again, so this bounds the work that one party can cause.
+ * The number of messages of one author and kind, or updates of one publisher, that a batch skips individually. Beyond
+ * it, the batch skips all of them. Each skip re-executes the batch, so this bounds the work that one party can cause.
  */
 const singleSkipsMax = 3;
 
@@ -33,17 +33,17 @@ const wholeBatch: ExecutionUnit = { ...outsideMessages, unit: "batch" };
  */
 export class SkipSet {
   /**
-   * By {@link unitKey}. Bound: one batch: four units for each author and kind, and for each publisher; the tasks; the
-   * certified skips.
+   * Keyed by {@link unitKey}. Bound: four units per author and kind and per publisher in one batch, plus its tasks and
+   * its certified skips.
    */
   readonly #causes = new Map<string, Skipped["cause"]>();
   /**
-   * Key of a group → how many of its members are skipped. Bound: one batch: one per author and kind, and per publisher.
+   * The number of skipped members of each group. Bound: one entry per author and kind, and per publisher, in one batch.
    */
   readonly #counts = new Map<string, number>();
-  /** The scopes that the current attempt is in, outermost first. Bound: one batch: a message or task, and an update. */
+  /** The scopes that the current attempt is in, outermost first. Bound: two, a message or task and an update. */
   #open: Scope[] = [];
-  /** Bound: one batch: a part of `#causes`. */
+  /** Bound: a subset of `#causes`. */
   #reached = new Map<string, Skipped>();
 
   /** `known`: the units that the certified log names for this batch. */
@@ -66,7 +66,8 @@ export class SkipSet {
   enter(scope: Scope): boolean {
     this.#open.push(scope);
     if (this.#causes.size === 0) return true;
-    // Listeners number the records of clients without the log, so only a record's own fault may skip it.
+    // Listeners number client records without reading the transparency log, so a record is skipped only for its own
+    // fault.
     const isRecord = "message" in scope && scope.message.kind === messageKinds.append;
     if (!isRecord && this.#reach(wholeBatch)) return false;
     const { single, group } = this.#unitsOf(scope);

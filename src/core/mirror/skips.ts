@@ -60,7 +60,7 @@ export interface Skipped {
 export interface SkipLeaf extends ExecutionUnit {
   readonly kind: "skip";
   readonly epoch: number;
-  /** With its digest, because a split or a refounding uses an index again. */
+  /** Includes the digest, because a split or a refounding reuses commit indexes. */
   readonly commit: { readonly index: number; readonly digest: Digest };
   /** Order time of the commit, POSIX milliseconds. */
   readonly tsMs: number;

@@ -24,8 +24,8 @@ import { keySpaces, padded, stateKeys } from "./keys.ts";
 export type SnapshotEntry = readonly [string, Uint8Array];
 
 /**
- * Entries that may differ between hosts: checkpoints by their cosignatures, hops by the checkpoints in them. The index
- * of files exists only where somebody searched. Bound: constant: three kinds.
+ * Entries that may differ between hosts: checkpoints in their cosignatures, and hops (epoch-change proofs) in their
+ * checkpoints. The file index exists only on hosts that were searched. Bound: a constant.
  */
 const hostSpecific: ReadonlySet<string> = new Set([
   keySpaces.checkpoint,
@@ -42,29 +42,29 @@ assert(
 );
 
 /** The encoded {@link MirrorState} is one long value. A snapshot ends with it, in slices. */
-const sliceOf = (index: number): string => `${stateKeys.mirror}/${padded(index)}`;
+const sliceKey = (index: number): string => `${stateKeys.mirror}/${padded(index)}`;
 const sliceBytes = limits.snapshotPieceBytes;
 assert(
   sliceBytes + limits.snapshotPieceBytes + 1024 < limits.snapshotPieceBytesMax,
-  "every piece has room for a slice as its last entry",
+  "a slice fits into every piece as its last entry",
 );
 
 interface Entries {
   range(range: { readonly start: string; readonly end: string }): Iterable<SnapshotEntry>;
 }
 
-function* entriesOf(store: Entries, state: Uint8Array): Generator<SnapshotEntry> {
+function* snapshotEntries(store: Entries, state: Uint8Array): Generator<SnapshotEntry> {
   for (const space of replicatedSpaces)
     yield* store.range({ start: `${space}/`, end: `${space}0` });
   for (let i = 0; i * sliceBytes < state.length; i++)
-    yield [sliceOf(i), state.subarray(i * sliceBytes, (i + 1) * sliceBytes)];
+    yield [sliceKey(i), state.subarray(i * sliceBytes, (i + 1) * sliceBytes)];
 }
 
 /** Cuts a snapshot into its pieces: the entries of the store, then `state`, an encoded {@link MirrorState}. */
 export function* cutSnapshot(store: Entries, state: Uint8Array): Generator<Uint8Array> {
   let piece: SnapshotEntry[] = [];
   let length = 0;
-  for (const entry of entriesOf(store, state)) {
+  for (const entry of snapshotEntries(store, state)) {
     piece.push(entry);
     length += entry[0].length + entry[1].length;
     if (length < limits.snapshotPieceBytes) continue;
@@ -87,7 +87,7 @@ export function readPiece(piece: Uint8Array): Result<readonly SnapshotEntry[]> {
   return read(piece, list(entryShape, limits.decodeItemsMax), "piece");
 }
 
-/** True for a slice of the encoded {@link MirrorState}, which is no entry of the store. */
+/** Whether an entry is a slice of the encoded {@link MirrorState}, and not an entry of the store. */
 export function isSlice([key]: SnapshotEntry): boolean {
   return key.startsWith(`${stateKeys.mirror}/`);
 }
@@ -101,7 +101,7 @@ export interface SnapshotList {
   readonly pieces: readonly SnapshotRef[];
 }
 
-/** The bytes of a list. A quorum names a snapshot by their digest and length. */
+/** Encodes a list of pieces. A quorum identifies a snapshot by the digest and length of these bytes. */
 export function encodeSnapshotList({ epoch, protocol = 1, pieces }: SnapshotList): Uint8Array {
   assert(pieces.length <= limits.snapshotPiecesMax, "a list keeps within the bound of its readers");
   return encode([protocol, epoch, pieces.map((piece) => [fromHex(piece.digest), piece.bytes])]);

@@ -45,14 +45,15 @@ import {
 import { type ShareKeys, shareKeysShape, shareKeysValue } from "./threshold/share-keys-codec.ts";
 import { type Policy, policyStateShape, policyValue } from "./update/policy.ts";
 
-/** An accepted update that is not finished yet. */
+/** An accepted update that has no outcome yet. */
 export interface PendingUpdate {
   readonly id: Digest;
   readonly publisher: PublicKey;
   readonly wire: Uint8Array;
   readonly acceptedMs: number;
+  /** The writers that have voted that they store its content. */
   readonly heldBy: ReadonlySet<Author>;
-  /** The publishers that signed it, its own one first. */
+  /** The publishers that signed it, starting with its own publisher. */
   readonly approvedBy: ReadonlySet<PublicKey>;
   /** Absent unless a signing rule has held the update back. */
   readonly signatureWait?: SignatureWait | undefined;
@@ -82,7 +83,10 @@ const signatureWaitShape: Shape<SignatureWait> = (value, what) => {
 
 /** The replicated state between two commits: small, immutable, the same at every correct host. */
 export interface MirrorState {
-  /** Protocol version of the epoch. Released clients cannot read a configuration with another field, so it is here. */
+  /**
+   * Protocol version of the epoch. It is not in the configuration, because released clients cannot read a new field
+   * there.
+   */
   readonly protocol: number;
   /** The first release that supports that version, as the upgrade named it; "" if there was no upgrade. */
   readonly protocolRelease: string;
@@ -94,9 +98,9 @@ export interface MirrorState {
   readonly tsMs: number;
   /** Application messages ordered so far. */
   readonly messages: number;
-  /** Client records taken so far. */
+  /** The number of client records accepted so far. */
   readonly appends: number;
-  /** Clients that were last served before this order time may be forgotten, POSIX milliseconds. */
+  /** Clients that were last served before this order time may have been evicted, POSIX milliseconds. */
   readonly forgottenMs: number;
   readonly log: Frontier;
   /**
@@ -107,12 +111,12 @@ export interface MirrorState {
   /** Convicted writers that were not pardoned. Bound: the writers; a pardon removes one. */
   readonly convicted: ReadonlySet<Author>;
   /**
-   * Proofs against readers that each writer reported so far. The number selects the slot of its next one. Bound: one
-   * number per writer.
+   * How many proofs against readers each writer has reported. The count selects the slot of its next proof. Bound: one
+   * entry per writer.
    */
   readonly readerProofs: ReadonlyMap<Author, number>;
   /**
-   * Other groups with the same past. Records that publishers signed for them are accepted here too. Bound: `originsMax`
+   * Other groups with the same history. Records that publishers signed for them are accepted too. Bound: `originsMax`
    * (64) groups; further ones are ignored.
    */
   readonly origins: ReadonlySet<Digest>;
@@ -123,21 +127,21 @@ export interface MirrorState {
   readonly pending: ReadonlyMap<Digest, PendingUpdate>;
   /** Order time of the last checkpoint that was due. */
   readonly checkpointMs: number;
-  /** Updates accepted of each publisher in one hour of order time; `hour` counts from 1970. */
+  /** Quota usage: the updates accepted from each publisher in one hour of order time. `hour` counts from 1970. */
   readonly taken: { readonly hour: number; readonly updates: ReadonlyMap<PublicKey, number> };
-  /** What is known of the next epoch. */
+  /** The preparations for the next epoch. */
   readonly membership: Membership;
-  /** By the identity of the update that began each, in their order. */
+  /** Keyed by the id of the update that created each, in order of creation. */
   readonly embargoes: ReadonlyMap<Digest, Embargo>;
-  /** By name. */
+  /** Keyed by name. */
   readonly jointKeys: ReadonlyMap<string, JointKey>;
-  /** Requests for signatures by joint keys, in their order. */
+  /** Signing requests for threshold keys, in order of creation. */
   readonly signings: ReadonlyMap<Digest, OpenSigning>;
   /** The keys to which shares are encrypted, by the block key of their writer. */
   readonly shareKeys: ReadonlyMap<PublicKey, ShareKeys>;
 }
 
-/** Other groups that can be admitted. A split adds one at most. */
+/** The maximum number of other groups that can be admitted. A split adds at most one. */
 export const originsMax = 64;
 
 /** Length of the period of a publisher's quota, milliseconds. */
@@ -186,15 +190,18 @@ export function genesisState({ policy, commit, timeMs, protocol }: MirrorGenesis
 }
 
 /**
- * Encodings of policies. With thousands of publishers a policy is most of the state, and it hardly ever changes. Bound:
- * weak: the encoding of a policy, as long as it is in use.
+ * Caches encoded policies. With thousands of publishers the policy is most of the state, and it rarely changes. Bound:
+ * weak, so an entry is collected with its policy.
  */
 const policies = new WeakMap<Policy, Uint8Array>();
 
 function encodedPolicy(policy: Policy): Uint8Array {
-  const known = policies.get(policy);
-  if (known !== undefined) return known;
-  assert(policy.publishers.length <= limits.publishersMax, "a decoder takes all publishers");
+  const cached = policies.get(policy);
+  if (cached !== undefined) return cached;
+  assert(
+    policy.publishers.length <= limits.publishersMax,
+    "the decoder accepts this many publishers",
+  );
   const encoded = encode(policyValue(policy));
   policies.set(policy, encoded);
   return encoded;
@@ -219,16 +226,16 @@ const policyBytesMax =
 const policyItemsMax =
   limits.publishersMax * 12 + limits.grantsTotalMax + limits.approversTotalMax + 10_000;
 
-/** Checks what the decoder bounds: a state that it refuses would stop every host at its next start. */
+/** Checks the decoder's bounds before encoding: a state that it refuses would stop every host at its next start. */
 function assertReadable(state: MirrorState): void {
-  const { convicted, readerProofs, pending, taken, origins, opinions } = state;
+  const { convicted, readerProofs, pending, taken: quotaUsage, origins, opinions } = state;
   assert(convicted.size <= limits.committeeWritersMax, "only writers are in `convicted`");
   assert(readerProofs.size <= limits.committeeWritersMax, "only writers report readers");
   assert(
     pending.size <= limits.pendingUpdatesMax + limits.embargoesMax,
     "pending updates keep within their bound",
   );
-  assert(taken.updates.size <= limits.publishersMax, "quotas count known publishers");
+  assert(quotaUsage.updates.size <= limits.publishersMax, "quotas count known publishers");
   assert(origins.size <= originsMax, "a split admits one other group");
   assert(opinions.size <= limits.committeeWritersMax ** 2, "a pair of writers has one opinion");
 }
@@ -237,9 +244,9 @@ function assertReadable(state: MirrorState): void {
 export function encodeState(state: MirrorState): Uint8Array {
   assertReadable(state);
   const pending: Value[] = [];
-  for (const one of state.pending.values()) {
-    const { id, publisher, wire, acceptedMs, heldBy, approvedBy, signatureWait } = one;
-    assert(wire.length <= limits.messageBytesMax, "a decoder takes the update");
+  for (const update of state.pending.values()) {
+    const { id, publisher, wire, acceptedMs, heldBy, approvedBy, signatureWait } = update;
+    assert(wire.length <= limits.messageBytesMax, "the decoder accepts an update of this length");
     assert(heldBy.size <= limits.committeeWritersMax, "each writer holds an update once");
     assert(approvedBy.values().next().value === publisher, "an update's publisher signs it first");
     assert(approvedBy.size <= limits.approversMax + 1, "signatures keep within their bound");
@@ -264,30 +271,42 @@ export function encodeState(state: MirrorState): Uint8Array {
     pending,
     state.checkpointMs,
     [state.taken.hour, [...state.taken.updates].map(([key, count]) => [fromHex(key), count])],
-    ...later(state),
+    ...optionalFields(state),
   ]);
 }
 
-/** What later releases added. It is left out at the end, so that a state without it keeps its encoding. */
-function later(state: MirrorState): readonly Value[] {
-  const { membership, embargoes, jointKeys, signings, protocol, protocolRelease } = state;
+/**
+ * The fields that later releases added. Trailing empty ones are omitted, so a state without them keeps its encoding.
+ */
+function optionalFields(state: MirrorState): readonly Value[] {
+  const {
+    membership,
+    embargoes,
+    jointKeys: thresholdKeys,
+    signings,
+    protocol,
+    protocolRelease,
+  } = state;
   const values: Value[] = [
     membership === emptyMembership ? null : membershipValue(membership),
     [...embargoes].map(([id, embargo]) => embargoValue(id, embargo)),
-    [...jointKeys].map(jointKeyValue),
+    [...thresholdKeys].map(jointKeyValue),
     [...signings].map(openSigningValue),
     protocol === protocolVersions.oldest ? null : [protocol, protocolRelease],
     [...state.shareKeys.values()].map(shareKeysValue),
   ];
-  const isNothing = (value: Value | undefined): boolean =>
+  const isEmpty = (value: Value | undefined): boolean =>
     value === null || (Array.isArray(value) && value.length === 0);
-  while (values.length > 0 && isNothing(values.at(-1))) values.pop();
+  while (values.length > 0 && isEmpty(values.at(-1))) values.pop();
   return values;
 }
 
 const pendingShape: Shape<PendingUpdate> = (value, what) => {
-  const [id, by, wire, acceptedMs, heldBy, others = [], wait] = fields(5, 2)(value, what);
-  const publisher = publicKey(by, `${what}.publisher`);
+  const [id, publisherBytes, wire, acceptedMs, heldBy, others = [], wait] = fields(5, 2)(
+    value,
+    what,
+  );
+  const publisher = publicKey(publisherBytes, `${what}.publisher`);
   return {
     id: digest(id, `${what}.id`),
     publisher,
@@ -309,8 +328,16 @@ const readerProofsShape: Shape<readonly [Author, number]> = (value, what) => {
 
 const stateShape: Shape<MirrorState> = (value, what) => {
   const [height, trees, policy, commit, tsMs, messages, log, ...more] = fields(13, 7)(value, what);
-  const [opinions, convicted, readerProofs, origins, pending, checkpointMs, taken, ...later] = more;
-  const [coming = null, embargoes = [], jointKeys = [], signings = [], protocol, keys = []] = later;
+  const [opinions, convicted, readerProofs, origins, pending, checkpointMs, quotaUsage, ...later] =
+    more;
+  const [
+    membership = null,
+    embargoes = [],
+    thresholdKeys = [],
+    signings = [],
+    protocol,
+    keys = [],
+  ] = later;
   const [messageCount, appends, forgottenMs = 0] = fields(2, 1)(messages, `${what}.messages`);
   const [index, hash] = fields(2)(commit, `${what}.commit`);
   const [size, hashes] = fields(2)(log, `${what}.log`);
@@ -343,10 +370,15 @@ const stateShape: Shape<MirrorState> = (value, what) => {
     ),
     checkpointMs: natural()(checkpointMs, `${what}.checkpointMs`),
     taken:
-      taken === undefined ? { hour: 0, updates: new Map() } : takenShape(taken, `${what}.taken`),
-    membership: coming === null ? emptyMembership : membershipShape(coming, `${what}.membership`),
+      quotaUsage === undefined
+        ? { hour: 0, updates: new Map() }
+        : quotaUsageShape(quotaUsage, `${what}.taken`),
+    membership:
+      membership === null ? emptyMembership : membershipShape(membership, `${what}.membership`),
     embargoes: new Map(list(embargoShape, limits.embargoesMax)(embargoes, `${what}.embargoes`)),
-    jointKeys: new Map(list(jointKeyShape, limits.jointKeysMax)(jointKeys, `${what}.jointKeys`)),
+    jointKeys: new Map(
+      list(jointKeyShape, limits.jointKeysMax)(thresholdKeys, `${what}.jointKeys`),
+    ),
     signings: new Map(list(openSigningShape, limits.signingsMax)(signings, `${what}.signings`)),
     shareKeys: shareKeysByWriter(keys, `${what}.shareKeys`),
   };
@@ -365,7 +397,7 @@ const shareKeysByWriter: Shape<MirrorState["shareKeys"]> = (value, what) => {
   return new Map(announced.map((keys) => [keys.blockKey, keys]));
 };
 
-const takenShape: Shape<MirrorState["taken"]> = (value, what) => {
+const quotaUsageShape: Shape<MirrorState["taken"]> = (value, what) => {
   const [hour, updates] = fields(2)(value, what);
   const countShape: Shape<readonly [PublicKey, number]> = (item, name) => {
     const [key, count] = fields(2)(item, name);
@@ -377,7 +409,9 @@ const takenShape: Shape<MirrorState["taken"]> = (value, what) => {
   };
 };
 
-/** Items of the largest state that the limits allow, with a margin. No stranger's bytes are decoded with it. */
+/**
+ * The number of items in the largest state that the limits allow, with a margin. It is never used for untrusted bytes.
+ */
 const stateItemsMax =
   limits.pendingUpdatesMax * (8 + limits.committeeWritersMax) +
   limits.committeeWritersMax ** 2 * 64 +

@@ -22,9 +22,11 @@ import { readNode } from "./tree/directory-node.ts";
 /** Returns why a value cannot be read; `undefined` if it can. It may also throw. */
 type ValueCheck = (value: Uint8Array, key: string) => string | undefined;
 
-/** The longest key that a snapshot's reader takes. */
+/** The longest key that the snapshot decoder accepts. */
 const keyLengthMax = 1024;
-/** The longest value that fits into a piece of a snapshot as its last entry, with room for the framing of the others. */
+/**
+ * The longest value that fits into a snapshot piece as its last entry, allowing for the framing of the other entries.
+ */
 const valueBytesMax = 2 * limits.evidenceBytesMax;
 
 const decodedBy =
@@ -70,15 +72,15 @@ const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
   offence: ofLength(0),
   conviction: decodedBy(decodeConviction),
   readerProof: decodedBy(decodeReaderProof),
-  appender: (value) => (numbersIn(value) === undefined ? "it is no client's record" : undefined),
-  appenderTurn: ofLength(32),
+  appender: (value) => (numbersIn(value) === undefined ? "it is not a client record" : undefined),
+  appenderSlot: ofLength(32),
   appended: opaque,
   messages: ofLength(6),
   hop: notReplicated,
   snapshot: decodedBy(decodeSnapshotRecord),
   file: notReplicated,
   seal: (value) => void decodeSeal(value),
-  jointKey: checkThresholdKey,
+  thresholdKey: checkThresholdKey,
   skip: decodedBy(decodeLeaf),
 };
 

@@ -12,7 +12,7 @@ export class UnreadableWriteError extends Error {
 }
 
 /**
- * The decoder's bounds on the large maps of the state. Of these only the changed entries are decoded. Every other field is
+ * The decoder's bounds on the large maps of the state. Only their changed entries are decoded. Every other field is
  * decoded as a whole if it changed.
  */
 const entriesMax: Partial<Record<keyof MirrorState, number>> = {
@@ -29,11 +29,11 @@ const blankState = genesisState({
   timeMs: 0,
 });
 
-/** Checks that what one batch writes can be decoded again. Its cost follows the change, not the state. */
+/** Checks that everything a batch writes can be decoded again. Its cost grows with the change, not with the state. */
 export class WriteCheck {
   readonly #before: MirrorState;
-  /** Store values that {@link verifyUnit} has passed. Bound: one batch: its writes. */
-  readonly #passed = new Map<string, Uint8Array>();
+  /** Store values that {@link verifyUnit} has already checked. Bound: the writes of one batch. */
+  readonly #checked = new Map<string, Uint8Array>();
 
   /** `before`: the state before the batch. */
   constructor(before: MirrorState) {
@@ -58,15 +58,15 @@ export class WriteCheck {
   verifyUnit({ state, writes }: Pick<Executed, "state" | "writes">): void {
     this.#verifyState(state);
     for (const [key, value] of writes) {
-      if (value === undefined || this.#passed.get(key) === value) continue;
+      if (value === undefined || this.#checked.get(key) === value) continue;
       verifyEntry(key, value);
-      this.#passed.set(key, value);
+      this.#checked.set(key, value);
     }
   }
 
   #verifyState(state: MirrorState): void {
     if (differsOnlyInProgress(this.#before, state) && isProgressReadable(state)) return;
-    readable("the state", () => {
+    assertDecodable("the state", () => {
       const decoded = decodeState(encodeState(changedPart(this.#before, state)));
       return decoded.ok ? undefined : decoded.error.detail;
     });
@@ -74,14 +74,14 @@ export class WriteCheck {
 }
 
 function verifyEntry(key: string, value: Uint8Array): void {
-  readable(key, () => faultOfEntry(key, value));
+  assertDecodable(key, () => faultOfEntry(key, value));
 }
 
-/** Throws if `faultOf` returns a fault or throws. */
-function readable(what: string, faultOf: () => string | undefined): void {
+/** Throws if `findFault` returns a fault or throws. */
+function assertDecodable(what: string, findFault: () => string | undefined): void {
   let fault: string | undefined;
   try {
-    fault = faultOf();
+    fault = findFault();
   } catch (cause) {
     throw new UnreadableWriteError(`${what} cannot be decoded again: ${String(cause)}`, { cause });
   }
@@ -131,13 +131,13 @@ function isProgressReadable({
 function changedPart(before: MirrorState, after: MirrorState): MirrorState {
   const part: Record<keyof MirrorState, unknown> = { ...blankState };
   for (const field of Object.keys(after) as (keyof MirrorState)[]) {
-    const [old, now] = [before[field], after[field]];
+    const [old, current] = [before[field], after[field]];
     // The encoding of a scalar may depend on another one.
-    if (old === now && typeof now === "object") continue;
+    if (old === current && typeof current === "object") continue;
     // A map that is too large stays whole, so that the codec refuses it.
     const isSparse =
-      old instanceof Map && now instanceof Map && now.size <= (entriesMax[field] ?? 0);
-    part[field] = isSparse ? changedEntries(old, now) : now;
+      old instanceof Map && current instanceof Map && current.size <= (entriesMax[field] ?? 0);
+    part[field] = isSparse ? changedEntries(old, current) : current;
   }
   const { hour, updates } = after.taken;
   if (after.taken !== before.taken && updates.size <= limits.publishersMax)

@@ -334,7 +334,7 @@ export class Listener {
   #forgetClients(): void {
     const dropped: ReadonlySet<string> = new Set([
       keySpaces.appender,
-      keySpaces.appenderTurn,
+      keySpaces.appenderSlot,
       keySpaces.readerProof,
     ]);
     for (const key of this.#entries.keys())
@@ -351,7 +351,7 @@ export class Listener {
       const space = key.charAt(0);
       const numbers = space === keySpaces.appender ? numbersIn(value) : undefined;
       if (numbers !== undefined) clients.push({ ...numbers, client: PublicKey(key.slice(2)) });
-      else if (space !== keySpaces.appenderTurn) entries.push([key, value]);
+      else if (space !== keySpaces.appenderSlot) entries.push([key, value]);
     }
     const { group, epoch } = this.#network;
     return encodePosition({ group, epoch, next, state: this.#before, clients, entries });

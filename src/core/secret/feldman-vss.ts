@@ -18,176 +18,205 @@ import { type HolderKey, type Holders, type SealedShare, type Shown, weights } f
 import { deriveShareKey } from "./share-key.ts";
 
 /**
- * Feldman verifiable secret sharing (1987), with shares encrypted by ECDH. Share j is the value at j of a random
- * polynomial of degree `needs` − 1, and the secret is its value at 0. The commitments to the coefficients are public, but
- * only its holder can check a share against them. `pedpop.ts` adds what makes a complaint about a wrong share safe.
+ * A dealing of Feldman's verifiable secret sharing (VSS, 1987), with shares encrypted by ECDH. Share j is the value at
+ * j of a random polynomial of degree `threshold` − 1, and the secret is its value at 0. The commitments to the
+ * coefficients are public, but only its holder can verify a share against them. `pedpop.ts` adds what makes a complaint
+ * about an invalid share safe.
  */
 export interface DealtNumber {
-  /** The coefficients times the generator, the constant first. */
+  /** Commitments to the coefficients: each one times the generator, the constant term first. */
   readonly coefficients: readonly Uint8Array[];
   readonly shares: readonly SealedShare[];
-  /** Proves that the dealer knows the number. Otherwise it could choose one that cancels those of others. */
+  /**
+   * Proves that the dealer knows the secret. Otherwise it could choose one that cancels the other dealers' (rogue-key
+   * attack).
+   */
   readonly proof: Uint8Array;
   /** Absent in protocol version 1, which encrypts shares to the block keys and proves nothing about ephemeral keys. */
   readonly encryption?: ShareEncryption;
 }
 
-/** To which keys the shares of a dealing are encrypted, and the proofs that the dealer knows each ephemeral key. */
+/**
+ * The keys to which a dealing's shares are encrypted, and the proofs that the dealer knows each ephemeral secret key.
+ */
 export interface ShareEncryption {
   readonly recipients: readonly PublicKey[];
   readonly proofs: readonly Uint8Array[];
 }
 
-/** Length of the proof of {@link DealtNumber}, in bytes. */
+/** Length of a Schnorr or Chaum-Pedersen proof about one scalar, in bytes. */
 export const numberProofBytes: number = proofBytes(1);
 
 type Random = (count: number) => Uint8Array;
 
-/** A random number. */
+/** Returns a uniformly random scalar. */
 export const randomNumber = (random: Random): bigint => scalars.from(random(64));
 
-/** Bytes that hide a share: they follow from a point that only its dealer and its holder know. */
-function hider(point: Uint8Array, about: Uint8Array): bigint {
-  return scalars.from(sha512(point, about));
+/** The one-time pad of a share. It is derived from the ECDH secret, which only the dealer and the holder know. */
+function sharePad(point: Uint8Array, context: Uint8Array): bigint {
+  return scalars.from(sha512(point, context));
 }
 
-const ofShare = (about: Uint8Array, place: number): Uint8Array =>
-  concatBytes([about, bigEndian(place, 2)]);
+const shareContext = (context: Uint8Array, index: number): Uint8Array =>
+  concatBytes([context, bigEndian(index, 2)]);
 
-/** For whom a secret is shared. `about` is the context: the shares and proofs are valid in no other one. */
+/** The recipients of a dealing. Its shares and proofs are valid only in `context`. */
 export interface DealingOptions {
   readonly holders: Holders;
   readonly about: Uint8Array;
   readonly random: Random;
 }
 
-/** Shares a secret as protocol version 1 does. */
-export function dealNumber(number: bigint, options: DealingOptions): DealtNumber {
+/** Shares a secret scalar as protocol version 1 does. */
+export function dealNumber(secret: bigint, options: DealingOptions): DealtNumber {
   const ephemerals = options.holders.keys.map(() => randomNumber(options.random));
-  return encryptShares(number, ephemerals, options);
+  return encryptShares(secret, ephemerals, options);
 }
 
 /** Shares a secret, and encrypts each share with the ephemeral secret key of the same index. */
 export function encryptShares(
-  number: bigint,
+  secret: bigint,
   ephemerals: readonly bigint[],
-  { holders, about, random }: DealingOptions,
+  { holders, about: context, random }: DealingOptions,
 ): DealtNumber {
-  const { keys, needs } = holders;
-  assert(needs >= 1 && needs <= keys.length, "the shares suffice");
-  const others = Array.from({ length: needs - 1 }, () => randomNumber(random));
-  const polynomial = [number, ...others];
+  const { keys, needs: threshold } = holders;
+  assert(
+    threshold >= 1 && threshold <= keys.length,
+    "the threshold is between 1 and the number of holders",
+  );
+  const higherCoefficients = Array.from({ length: threshold - 1 }, () => randomNumber(random));
+  const polynomial = [secret, ...higherCoefficients];
   const coefficients = polynomial.map(writeMultiple);
   const shares = keys.map((key, i): SealedShare => {
     const element = elementOfKey(key);
     assert(element !== undefined, "a holder's key is sound");
-    const place = BigInt(i + 1);
+    const x = BigInt(i + 1);
     const share = polynomial.reduceRight(
-      (sum, one) => scalars.add(scalars.multiply(sum, place), one),
+      (sum, coefficient) => scalars.add(scalars.multiply(sum, x), coefficient),
       0n,
     );
-    const blind = defined(ephemerals[i], "an ephemeral key for each holder");
-    const point = writeElement(secretSum([[element, blind]]));
+    const ephemeral = defined(ephemerals[i], "an ephemeral key for each holder");
+    const point = writeElement(secretSum([[element, ephemeral]]));
     return {
-      mask: writeMultiple(blind),
-      masked: scalars.write(scalars.add(share, hider(point, ofShare(about, i + 1)))),
+      mask: writeMultiple(ephemeral),
+      masked: scalars.write(scalars.add(share, sharePad(point, shareContext(context, i + 1)))),
     };
   });
   const equations = knowledge(coefficients);
-  assert(equations !== undefined, "own elements can be read");
-  const proof = prove(statement(about, coefficients), { equations, secrets: [number] }, random);
+  assert(equations !== undefined, "points that we encoded can be decoded");
+  const proof = prove(
+    dealingTranscript(context, coefficients),
+    { equations, secrets: [secret] },
+    random,
+  );
   return { coefficients, shares, proof };
 }
 
-const first = (secrets: readonly bigint[]): bigint => secrets[0] ?? 0n;
+const firstSecret = (secrets: readonly bigint[]): bigint => secrets[0] ?? 0n;
 
 /** The statement of a Schnorr proof that the prover knows the discrete logarithm of the first of these points. */
 export function knowledge([constant]: readonly Uint8Array[]): readonly Equation[] | undefined {
   const sum = constant && readElement(constant);
-  return sum && [{ sum, terms: [[groupGenerator, first]] }];
+  return sum && [{ sum, terms: [[groupGenerator, firstSecret]] }];
 }
 
-const statement = (about: Uint8Array, coefficients: readonly Uint8Array[]): Uint8Array =>
-  concatBytes([about, ...coefficients]);
+const dealingTranscript = (context: Uint8Array, coefficients: readonly Uint8Array[]): Uint8Array =>
+  concatBytes([context, ...coefficients]);
 
-/** Whether a dealing has the right form, and its dealer knows the number. Nobody but its holder can check a share. */
+/** Checks that a dealing is well formed and that its dealer knows the secret. Only its holder can verify a share. */
 export function isNumberDealt(
   { coefficients, shares, proof }: DealtNumber,
-  { keys, needs }: Holders,
-  about: Uint8Array,
+  { keys, needs: threshold }: Holders,
+  context: Uint8Array,
 ): boolean {
-  // One coefficient more would raise the number of shares that are needed.
-  if (coefficients.length !== needs || shares.length !== keys.length) return false;
+  // An extra coefficient would raise the threshold.
+  if (coefficients.length !== threshold || shares.length !== keys.length) return false;
   const elements = coefficients.map(readElement);
   const [constant] = elements;
   const equations = knowledge(coefficients);
   if (elements.includes(undefined) || constant?.is0() !== false || equations === undefined)
     return false;
-  if (shares.some(({ mask }) => readElement(mask) === undefined)) return false;
-  return isProven(statement(about, coefficients), { equations, secrets: 1 }, proof);
+  if (shares.some(({ mask: ephemeralKey }) => readElement(ephemeralKey) === undefined))
+    return false;
+  return isProven(dealingTranscript(context, coefficients), { equations, secrets: 1 }, proof);
 }
 
-/** What the share at a place is, times the generator. */
-export function shareAt(coefficients: readonly Uint8Array[], place: number): Element {
-  assert(place > 0 && coefficients.length > 0, "the value at 0 is the secret");
-  const [last, ...rest] = coefficients.toReversed().map((one) => {
-    const element = readElement(one);
+/** Returns the verification share of a participant: its secret share times the generator. */
+export function shareAt(coefficients: readonly Uint8Array[], index: number): Element {
+  assert(index > 0 && coefficients.length > 0, "the value at 0 is the secret");
+  const [last, ...rest] = coefficients.toReversed().map((bytes) => {
+    const element = readElement(bytes);
     assert(element !== undefined, "coefficients were checked");
     return element;
   });
   assert(last !== undefined, "a polynomial has a coefficient");
-  // Horner's rule, with small factors.
-  return rest.reduce((sum, one) => publicSum([[sum, BigInt(place)]]).add(one), last);
+  // Horner's rule keeps the multipliers small.
+  return rest.reduce((sum, commitment) => publicSum([[sum, BigInt(index)]]).add(commitment), last);
 }
 
 /** Decrypts a share, given its holder's block key; `undefined` if it does not match the commitments. */
 export function openNumber(
   { coefficients, shares, encryption }: DealtNumber,
-  { place, key, about }: { readonly place: number; readonly key: HolderKey; about: Uint8Array },
+  {
+    place: index,
+    key,
+    about: context,
+  }: { readonly place: number; readonly key: HolderKey; about: Uint8Array },
 ): bigint | undefined {
-  const share = shares[place - 1];
-  const mask = share && readElement(share.mask);
-  if (share === undefined || mask === undefined) return undefined;
+  const share = shares[index - 1];
+  const ephemeralKey = share && readElement(share.mask);
+  if (share === undefined || ephemeralKey === undefined) return undefined;
   const { seed } = encryption === undefined ? key : deriveShareKey(key, "dkg");
-  const point = writeElement(secretSum([[mask, scalarOfSeed(seed)]]));
-  return opened({ coefficients, share, point }, ofShare(about, place), place);
+  const point = writeElement(secretSum([[ephemeralKey, scalarOfSeed(seed)]]));
+  return unpadShare({ coefficients, share, point }, shareContext(context, index), index);
 }
 
-function opened(
-  of: {
+/** Removes the pad from a share; `undefined` if the result does not match the commitments. */
+function unpadShare(
+  encrypted: {
     readonly coefficients: readonly Uint8Array[];
     readonly share: SealedShare;
     readonly point: Uint8Array;
   },
-  about: Uint8Array,
-  place: number,
+  context: Uint8Array,
+  index: number,
 ): bigint | undefined {
-  const number = scalars.subtract(scalars.from(of.share.masked), hider(of.point, about));
-  if (number === 0n) return undefined;
-  const isRight = secretSum([[groupGenerator, number]]).equals(shareAt(of.coefficients, place));
-  return isRight ? number : undefined;
+  const share = scalars.subtract(
+    scalars.from(encrypted.share.masked),
+    sharePad(encrypted.point, context),
+  );
+  if (share === 0n) return undefined;
+  const isValid = secretSum([[groupGenerator, share]]).equals(
+    shareAt(encrypted.coefficients, index),
+  );
+  return isValid ? share : undefined;
 }
 
-function opening(
-  { mask }: SealedShare,
+/** The Chaum-Pedersen statement that `point` is the ECDH secret of `key` and the share's ephemeral key. */
+function ecdhStatement(
+  { mask: ephemeralKey }: SealedShare,
   key: PublicKey,
   point: Uint8Array,
 ): readonly Equation[] | undefined {
-  const [element, masked, sum] = [elementOfKey(key), readElement(mask), readElement(point)];
-  if (element === undefined || masked === undefined || sum === undefined) return undefined;
+  const [element, ephemeral, sum] = [
+    elementOfKey(key),
+    readElement(ephemeralKey),
+    readElement(point),
+  ];
+  if (element === undefined || ephemeral === undefined || sum === undefined) return undefined;
   return [
-    { sum: element, terms: [[groupGenerator, first]] },
-    { sum, terms: [[masked, first]] },
+    { sum: element, terms: [[groupGenerator, firstSecret]] },
+    { sum, terms: [[ephemeral, firstSecret]] },
   ];
 }
 
-const openingBytes = (
-  { mask, masked }: SealedShare,
+const ecdhTranscript = (
+  { mask: ephemeralKey, masked: ciphertext }: SealedShare,
   key: PublicKey,
-  { about, point }: { about: Uint8Array; point: Uint8Array },
-): Uint8Array => concatBytes([about, fromHex(key), mask, masked, point]);
+  { about: context, point }: { about: Uint8Array; point: Uint8Array },
+): Uint8Array => concatBytes([context, fromHex(key), ephemeralKey, ciphertext, point]);
 
-/** A share of a dealing, and the key that decrypts it. */
+/** The holder of one share of a dealing, with the key that decrypts it. */
 export interface Recipient {
   readonly place: number;
   readonly key: HolderKey;
@@ -201,66 +230,80 @@ export interface Recipient {
  */
 export function revealSharedSecret(
   { shares }: Pick<DealtNumber, "shares">,
-  { place, key, about }: Recipient,
+  { place: index, key, about: context }: Recipient,
   random: Random,
 ): Shown {
-  const share = shares[place - 1];
-  const mask = share && readElement(share.mask);
-  assert(share !== undefined && mask !== undefined, "the form of a dealing was checked");
+  const share = shares[index - 1];
+  const ephemeralKey = share && readElement(share.mask);
+  assert(share !== undefined && ephemeralKey !== undefined, "the form of a dealing was checked");
   const secret = scalarOfSeed(key.seed);
-  const value = writeElement(secretSum([[mask, secret]]));
-  const equations = opening(share, key.publicKey, value);
-  assert(equations !== undefined, "own elements can be read");
-  const bytes = openingBytes(share, key.publicKey, { about, point: value });
+  const value = writeElement(secretSum([[ephemeralKey, secret]]));
+  const equations = ecdhStatement(share, key.publicKey, value);
+  assert(equations !== undefined, "points that we encoded can be decoded");
+  const bytes = ecdhTranscript(share, key.publicKey, { about: context, point: value });
   return { value, proof: prove(bytes, { equations, secrets: [secret] }, random) };
 }
 
-/** Whether a holder is right to complain: `undefined` if its proof is false, which says nothing about the dealer. */
+/**
+ * Judges a holder's complaint: true if its share is invalid, false if the share is valid. Returns `undefined` if the
+ * proof of the ECDH secret fails, which shows nothing about the dealer.
+ */
 export function isWronged(
   { coefficients, shares }: DealtNumber,
   { value, proof }: Shown,
-  of: { readonly place: number; readonly by: PublicKey; about: Uint8Array },
+  holder: { readonly place: number; readonly by: PublicKey; about: Uint8Array },
 ): boolean | undefined {
-  const { place, by, about } = of;
-  const share = shares[place - 1];
-  const equations = share && opening(share, by, value);
+  const { place: index, by: holderKey, about: context } = holder;
+  const share = shares[index - 1];
+  const equations = share && ecdhStatement(share, holderKey, value);
   if (share === undefined || equations === undefined) return undefined;
-  if (!isProven(openingBytes(share, by, { about, point: value }), { equations, secrets: 1 }, proof))
+  if (
+    !isProven(
+      ecdhTranscript(share, holderKey, { about: context, point: value }),
+      { equations, secrets: 1 },
+      proof,
+    )
+  )
     return undefined;
-  const number = opened({ coefficients, share, point: value }, ofShare(about, place), place);
-  return number === undefined;
+  const decrypted = unpadShare(
+    { coefficients, share, point: value },
+    shareContext(context, index),
+    index,
+  );
+  return decrypted === undefined;
 }
 
 /**
- * Joins dealings to one. The numbers of several dealers add up to a new one that none of them knows; those that the
- * holders of an old one dealt give that one again (`again`). The keys of the map are the places of the dealers.
+ * Combines the commitments of several dealings, keyed by dealer index. In a DKG the dealers' secrets add up to a new
+ * secret that none of them knows. In a resharing each dealer dealt its own share, and Lagrange interpolation preserves
+ * the old secret.
  */
 export function joinCoefficients(
-  dealt: ReadonlyMap<number, Pick<DealtNumber, "coefficients">>,
-  again: boolean,
+  dealings: ReadonlyMap<number, Pick<DealtNumber, "coefficients">>,
+  isResharing: boolean,
 ): readonly Uint8Array[] {
-  const counts = countsOf([...dealt.keys()], again);
-  const [any] = dealt.values();
-  assert(any !== undefined, "somebody dealt");
-  return any.coefficients.map((_, i) =>
+  const multipliers = dealerWeights([...dealings.keys()], isResharing);
+  const [firstDealing] = dealings.values();
+  assert(firstDealing !== undefined, "there is at least one dealing");
+  return firstDealing.coefficients.map((_, i) =>
     writeSum(
-      [...dealt.values()].map(({ coefficients }, by) => {
+      [...dealings.values()].map(({ coefficients }, dealer) => {
         const element = readElement(coefficients[i] ?? new Uint8Array(0));
         assert(element !== undefined, "coefficients were checked");
-        return [element, counts[by] ?? 0n] as const;
+        return [element, multipliers[dealer] ?? 0n] as const;
       }),
     ),
   );
 }
 
-/** A holder's share of the joined number, from what each dealer gave it. */
-export function joinShares(shares: ReadonlyMap<number, bigint>, again: boolean): bigint {
-  const counts = countsOf([...shares.keys()], again);
+/** Combines the shares that a holder received, keyed by dealer index, into its share of the combined secret. */
+export function joinShares(shares: ReadonlyMap<number, bigint>, isResharing: boolean): bigint {
+  const multipliers = dealerWeights([...shares.keys()], isResharing);
   return [...shares.values()].reduce(
-    (sum, share, by) => scalars.add(sum, scalars.multiply(share, counts[by] ?? 0n)),
+    (sum, share, dealer) => scalars.add(sum, scalars.multiply(share, multipliers[dealer] ?? 0n)),
     0n,
   );
 }
 
-const countsOf = (places: readonly number[], again: boolean): readonly bigint[] =>
-  again ? weights(places) : places.map(() => 1n);
+const dealerWeights = (indexes: readonly number[], isResharing: boolean): readonly bigint[] =>
+  isResharing ? weights(indexes) : indexes.map(() => 1n);

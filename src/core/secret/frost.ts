@@ -12,32 +12,31 @@ import {
 import { weights } from "./pvss.ts";
 
 /**
- * Signatures by several holders of one number together: FROST(Ed25519, SHA-512) of RFC 9591. What results is an ordinary
- * signature of RFC 8032.
+ * Threshold signatures: FROST(Ed25519, SHA-512) of RFC 9591. The result is an ordinary Ed25519 signature (RFC 8032).
  */
 const context = "FROST-ED25519-SHA512-v1";
 const tagged = (tag: string, ...parts: readonly Uint8Array[]): Uint8Array =>
   sha512(utf8(`${context}${tag}`), ...parts);
 
-/** The two secret numbers that a holder uses for one signature, and never again. */
+/** The two secret scalars that a signer uses for one signature share, and never again. */
 export interface Nonces {
   readonly hiding: bigint;
   readonly binding: bigint;
 }
 
-/** Length of what a holder shows of its nonces, in bytes. */
+/** Length of a signer's commitment to its nonces, in bytes. */
 export const commitmentBytes = 64;
 
-/** Makes nonces, and what others must know of them. */
+/** Round one: generates nonces and the public commitment to them. */
 export function newNonces(
   share: bigint,
   random: (count: number) => Uint8Array,
 ): { readonly nonces: Nonces; readonly commitment: Uint8Array } {
-  // A weak source of randomness alone does not give the share away.
+  // Hashing in the share keeps a weak random number generator from revealing it.
   const nonce = (): bigint => scalars.from(tagged("nonce", random(32), scalars.write(share)));
   const nonces = { hiding: nonce(), binding: nonce() };
-  const shown = [nonces.hiding, nonces.binding].map(writeMultiple);
-  return { nonces, commitment: concatBytes(shown) };
+  const points = [nonces.hiding, nonces.binding].map(writeMultiple);
+  return { nonces, commitment: concatBytes(points) };
 }
 
 interface Commitment {
@@ -48,70 +47,70 @@ interface Commitment {
 function readCommitment(bytes: Uint8Array): Commitment | undefined {
   const hiding = readElement(bytes.subarray(0, 32));
   const binding = readElement(bytes.subarray(32));
-  const isThere = hiding?.is0() === false && binding?.is0() === false;
-  return isThere && bytes.length === commitmentBytes ? { hiding, binding } : undefined;
+  const arePointsValid = hiding?.is0() === false && binding?.is0() === false;
+  return arePointsValid && bytes.length === commitmentBytes ? { hiding, binding } : undefined;
 }
 
-/** Whether a commitment can be used. */
+/** Whether a commitment consists of two valid points other than the identity. */
 export const isCommitment = (bytes: Uint8Array): boolean => readCommitment(bytes) !== undefined;
 
-/** A signature in the making: who takes part in it, and with which nonces, is fixed. */
+/** Round two for one message, with a fixed set of signers and their nonce commitments. */
 export class Signature {
   readonly #key: Uint8Array;
   readonly #signers: ReadonlyMap<number, Commitment>;
-  readonly #factors: ReadonlyMap<number, bigint>;
+  readonly #bindingFactors: ReadonlyMap<number, bigint>;
   readonly #weights: ReadonlyMap<number, bigint>;
-  readonly #nonce: Uint8Array;
+  readonly #groupCommitment: Uint8Array;
   readonly #challenge: bigint;
 
-  /** `commitments` by the places of the holders. */
+  /** `commitments` is keyed by participant index. */
   constructor(key: Uint8Array, message: Uint8Array, commitments: ReadonlyMap<number, Uint8Array>) {
     const sorted = [...commitments].sort(([a], [b]) => a - b);
-    const places = sorted.map(([place]) => place);
+    const indexes = sorted.map(([index]) => index);
     this.#key = key;
     this.#signers = new Map(
-      sorted.map(([place, bytes]) => {
+      sorted.map(([index, bytes]) => {
         const commitment = readCommitment(bytes);
         assert(commitment !== undefined, "commitments were checked");
-        return [place, commitment];
+        return [index, commitment];
       }),
     );
-    const listed = concatBytes(
-      sorted.flatMap(([place, bytes]) => [scalars.write(BigInt(place)), bytes]),
+    const commitmentList = concatBytes(
+      sorted.flatMap(([index, bytes]) => [scalars.write(BigInt(index)), bytes]),
     );
-    const about = concatBytes([key, tagged("msg", message), tagged("com", listed)]);
-    this.#factors = new Map(
-      places.map((place) => [
-        place,
-        scalars.from(tagged("rho", about, scalars.write(BigInt(place)))),
+    const bindingInput = concatBytes([key, tagged("msg", message), tagged("com", commitmentList)]);
+    this.#bindingFactors = new Map(
+      indexes.map((index) => [
+        index,
+        scalars.from(tagged("rho", bindingInput, scalars.write(BigInt(index)))),
       ]),
     );
-    const counts = weights(places);
-    this.#weights = new Map(places.map((place, i) => [place, counts[i] ?? 0n]));
-    this.#nonce = writeSum(
-      [...this.#signers].flatMap(([place, { hiding, binding }]) => [
+    const lagrange = weights(indexes);
+    this.#weights = new Map(indexes.map((index, i) => [index, lagrange[i] ?? 0n]));
+    this.#groupCommitment = writeSum(
+      [...this.#signers].flatMap(([index, { hiding, binding }]) => [
         [hiding, 1n] as const,
-        [binding, this.#factors.get(place) ?? 0n] as const,
+        [binding, this.#bindingFactors.get(index) ?? 0n] as const,
       ]),
     );
-    this.#challenge = scalars.from(sha512(this.#nonce, key, message));
+    this.#challenge = scalars.from(sha512(this.#groupCommitment, key, message));
   }
 
-  /** One holder's part. */
-  part(place: number, share: bigint, { hiding, binding }: Nonces): Uint8Array {
-    const [factor, weight] = [this.#factors.get(place), this.#weights.get(place)];
-    assert(factor !== undefined && weight !== undefined, "the holder takes part");
-    const ofShare = scalars.multiply(scalars.multiply(weight, share), this.#challenge);
-    const ofNonces = scalars.add(hiding, scalars.multiply(binding, factor));
-    return scalars.write(scalars.add(ofNonces, ofShare));
+  /** Computes one signer's signature share. */
+  part(index: number, share: bigint, { hiding, binding }: Nonces): Uint8Array {
+    const [factor, weight] = [this.#bindingFactors.get(index), this.#weights.get(index)];
+    assert(factor !== undefined && weight !== undefined, "the index is that of a signer");
+    const keyTerm = scalars.multiply(scalars.multiply(weight, share), this.#challenge);
+    const nonceTerm = scalars.add(hiding, scalars.multiply(binding, factor));
+    return scalars.write(scalars.add(nonceTerm, keyTerm));
   }
 
-  /** Whether a part is right. `share` is the holder's, times the generator. */
-  isPart(place: number, part: Uint8Array, share: Element): boolean {
-    const signer = this.#signers.get(place);
-    const [factor, weight] = [this.#factors.get(place), this.#weights.get(place)];
+  /** Verifies a signature share. `share` is the signer's verification share: its secret share times the generator. */
+  isPart(index: number, signatureShare: Uint8Array, share: Element): boolean {
+    const signer = this.#signers.get(index);
+    const [factor, weight] = [this.#bindingFactors.get(index), this.#weights.get(index)];
     if (signer === undefined || factor === undefined || weight === undefined) return false;
-    const left = publicSum([[groupGenerator, scalars.from(part)]]);
+    const left = publicSum([[groupGenerator, scalars.from(signatureShare)]]);
     const right = publicSum([
       [signer.hiding, 1n],
       [signer.binding, factor],
@@ -120,10 +119,13 @@ export class Signature {
     return left.equals(right);
   }
 
-  /** Joins the parts of all who take part. The result is valid if every part is right. */
-  join(parts: Iterable<Uint8Array>): Uint8Array {
-    const sum = [...parts].reduce((all, part) => scalars.add(all, scalars.from(part)), 0n);
+  /** Aggregates the signature shares of all signers. The signature is valid if every share is. */
+  join(signatureShares: Iterable<Uint8Array>): Uint8Array {
+    const sum = [...signatureShares].reduce(
+      (total, signatureShare) => scalars.add(total, scalars.from(signatureShare)),
+      0n,
+    );
     assert(this.#key.length === 32, "an Ed25519 key has 32 bytes");
-    return concatBytes([this.#nonce, scalars.write(sum)]);
+    return concatBytes([this.#groupCommitment, scalars.write(sum)]);
   }
 }

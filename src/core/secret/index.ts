@@ -1,3 +1,14 @@
+/**
+ * Secret sharing and threshold cryptography, as pure functions. `core/mirror` runs the protocols that use them.
+ *
+ * - `shamir.ts`, over `gf256.ts`: Shamir's secret sharing of bytes. Read it first.
+ * - `pvss.ts`: publicly verifiable secret sharing (PVSS) and resharing of embargo keys (`PvssDealing`).
+ * - `feldman-vss.ts` and `pedpop.ts`: verifiable secret sharing (VSS) of a scalar (`VssDealing`), with the dealings and
+ *   blame of the distributed key generation (DKG) and the resharing of threshold keys.
+ * - `frost.ts`: FROST threshold signatures (`FrostSigning`).
+ * - `linear-proof.ts` has the zero-knowledge proofs, and `share-key.ts` the keys to which shares are encrypted.
+ */
+
 export {
   type DealtNumber,
   dealNumber,

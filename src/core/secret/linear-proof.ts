@@ -9,10 +9,10 @@ import {
   writeElement,
 } from "../crypto/index.ts";
 
-/** How often an element is taken, given the secrets. It grows in proportion to them. */
+/** The scalar by which a point is multiplied, as a linear function of the secrets. */
 type Weight = (secrets: readonly bigint[]) => bigint;
 
-/** Says that `sum` is the sum of `terms` for some secrets. */
+/** States that `sum` equals the sum of `terms` for some secrets. */
 export interface Equation {
   readonly sum: Element;
   readonly terms: readonly (readonly [element: Element, weight: Weight])[];
@@ -26,46 +26,46 @@ export function proofBytes(secrets: number): number {
 }
 
 /**
- * Proves knowledge of secrets for which all equations hold, and says nothing else about them (Schnorr 1989; Maurer 2009).
- * `about` must name everything in the equations: the proof holds for nothing else.
+ * A non-interactive zero-knowledge proof of knowledge of secrets that satisfy all equations (Schnorr 1989; Maurer
+ * 2009). `transcript` must include everything in the equations, because the proof is bound to nothing else.
  */
 export function prove(
-  about: Uint8Array,
+  transcript: Uint8Array,
   { equations, secrets }: { readonly equations: readonly Equation[]; secrets: readonly bigint[] },
   random: (count: number) => Uint8Array,
 ): Uint8Array {
-  const masks = secrets.map(() => scalars.from(random(64)));
-  const masked = equations.map(({ terms }) =>
-    writeElement(secretSum(terms.map(([element, weight]) => [element, weight(masks)]))),
+  const nonces = secrets.map(() => scalars.from(random(64)));
+  const commitments = equations.map(({ terms }) =>
+    writeElement(secretSum(terms.map(([element, weight]) => [element, weight(nonces)]))),
   );
-  const asked = challenge(about, ...masked);
-  const answers = secrets.map((secret, i) =>
-    scalars.add(masks[i] ?? 0n, scalars.multiply(asked, secret)),
+  const challengeScalar = challenge(transcript, ...commitments);
+  const responses = secrets.map((secret, i) =>
+    scalars.add(nonces[i] ?? 0n, scalars.multiply(challengeScalar, secret)),
   );
   return concatBytes([
-    scalars.write(asked).subarray(0, challengeBytes),
-    ...answers.map((answer) => scalars.write(answer)),
+    scalars.write(challengeScalar).subarray(0, challengeBytes),
+    ...responses.map((response) => scalars.write(response)),
   ]);
 }
 
-/** Whether {@link prove} made this proof of so many secrets, by somebody who knew them. */
+/** Verifies a proof from {@link prove}. `secrets` is the number of secrets. */
 export function isProven(
-  about: Uint8Array,
+  transcript: Uint8Array,
   { equations, secrets }: { readonly equations: readonly Equation[]; readonly secrets: number },
   proof: Uint8Array,
 ): boolean {
   if (proof.length !== proofBytes(secrets)) return false;
-  const asked = scalars.from(proof.subarray(0, challengeBytes));
-  const answers = Array.from({ length: secrets }, (_, i) =>
+  const challengeScalar = scalars.from(proof.subarray(0, challengeBytes));
+  const responses = Array.from({ length: secrets }, (_, i) =>
     scalars.from(proof.subarray(proofBytes(i), proofBytes(i + 1))),
   );
-  const masked = equations.map(({ sum, terms }) =>
+  const commitments = equations.map(({ sum, terms }) =>
     writeElement(
       publicSum([
-        [sum, scalars.subtract(0n, asked)],
-        ...terms.map(([element, weight]) => [element, weight(answers)] as const),
+        [sum, scalars.subtract(0n, challengeScalar)],
+        ...terms.map(([element, weight]) => [element, weight(responses)] as const),
       ]),
     ),
   );
-  return challenge(about, ...masked) === asked;
+  return challenge(transcript, ...commitments) === challengeScalar;
 }

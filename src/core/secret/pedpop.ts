@@ -15,32 +15,35 @@ import type { Shown } from "./pvss.ts";
 import { deriveShareKey } from "./share-key.ts";
 
 /**
- * Dealings and blame of the PedPoP DKG, as Serai specifies it (`docs/spec/threshold-keys.md`). Each share has its own
- * ephemeral key, with a proof of possession. A dealer that knows the ephemeral key knows the ECDH secret already, so a
- * blame message tells it nothing new.
+ * Dealings and blame of the PedPoP distributed key generation (DKG), as Serai specifies it
+ * (`docs/spec/threshold-keys.md`). Each share has its own ephemeral key, with a proof of possession. A dealer that
+ * knows the ephemeral key already knows the ECDH secret, so a blame message tells it nothing new.
  */
 
-/** Names a dealing in the proofs of possession: its context, recipients, commitments and ciphertexts. */
+/** Binds the proofs of possession to a dealing: to its context, recipients, commitments and ciphertexts. */
 function dealingDigest(
   { coefficients, shares }: DealtNumber,
   recipients: readonly PublicKey[],
-  about: Uint8Array,
+  context: Uint8Array,
 ): Uint8Array {
-  const lengths = [about, coefficients, shares].map(({ length }) => bigEndian(length, 4));
-  const ciphertexts = shares.flatMap(({ mask, masked }) => [mask, masked]);
+  const lengths = [context, coefficients, shares].map(({ length }) => bigEndian(length, 4));
+  const ciphertexts = shares.flatMap(({ mask: ephemeralKey, masked: ciphertext }) => [
+    ephemeralKey,
+    ciphertext,
+  ]);
   const label = utf8("smalti/dkg-possession/v1\n");
   return sha512(
     label,
     ...lengths,
-    about,
+    context,
     ...coefficients,
     ...ciphertexts,
     ...recipients.map(fromHex),
   );
 }
 
-const possessionStatement = (dealing: Uint8Array, place: number): Uint8Array =>
-  concatBytes([dealing, bigEndian(place, 2)]);
+const possessionStatement = (digest: Uint8Array, index: number): Uint8Array =>
+  concatBytes([digest, bigEndian(index, 2)]);
 
 /** Shares a secret among the DKG keys in `holders`. */
 export function dealPedPop(secret: bigint, options: DealingOptions): DealtNumber {
@@ -50,59 +53,65 @@ export function dealPedPop(secret: bigint, options: DealingOptions): DealtNumber
 
 /** Adds to a dealing the proofs that its dealer knows the ephemeral secret keys. */
 export function provePossession(
-  dealt: DealtNumber,
+  dealing: DealtNumber,
   ephemerals: readonly bigint[],
-  { holders, about, random }: DealingOptions,
+  { holders, about: context, random }: DealingOptions,
 ): DealtNumber {
-  const dealing = dealingDigest(dealt, holders.keys, about);
-  const proofs = dealt.shares.map(({ mask }, i) => {
-    const equations = knowledge([mask]);
-    assert(equations !== undefined, "an own ephemeral key is a point");
+  const digest = dealingDigest(dealing, holders.keys, context);
+  const proofs = dealing.shares.map(({ mask: ephemeralKey }, i) => {
+    const equations = knowledge([ephemeralKey]);
+    assert(equations !== undefined, "our ephemeral key is a point");
     const secrets = ephemerals.slice(i, i + 1);
-    return prove(possessionStatement(dealing, i + 1), { equations, secrets }, random);
+    return prove(possessionStatement(digest, i + 1), { equations, secrets }, random);
   });
-  return { ...dealt, encryption: { recipients: holders.keys, proofs } };
+  return { ...dealing, encryption: { recipients: holders.keys, proofs } };
 }
 
-function isPossessed(
+function hasValidPossessionProof(
   { shares, encryption }: DealtNumber,
-  dealing: Uint8Array,
-  place: number,
+  digest: Uint8Array,
+  index: number,
 ): boolean {
-  const mask = shares[place - 1]?.mask;
-  const proof = encryption?.proofs[place - 1];
-  if (mask === undefined || proof === undefined || readElement(mask)?.is0() !== false) return false;
-  const equations = knowledge([mask]);
-  const statement = possessionStatement(dealing, place);
+  const ephemeralKey = shares[index - 1]?.mask;
+  const proof = encryption?.proofs[index - 1];
+  if (
+    ephemeralKey === undefined ||
+    proof === undefined ||
+    readElement(ephemeralKey)?.is0() !== false
+  )
+    return false;
+  const equations = knowledge([ephemeralKey]);
+  const statement = possessionStatement(digest, index);
   return equations !== undefined && isProven(statement, { equations, secrets: 1 }, proof);
 }
 
-/** Checks all that is public about a dealing to `count` holders, `needs` of which can sign. */
+/** Checks everything that is public in a dealing to `count` holders, `threshold` of which can sign. */
 export function isPedPopDealing(
-  dealt: DealtNumber,
-  { count, needs }: { readonly count: number; readonly needs: number },
-  about: Uint8Array,
+  dealing: DealtNumber,
+  { count, needs: threshold }: { readonly count: number; readonly needs: number },
+  context: Uint8Array,
 ): boolean {
-  const { recipients = [], proofs = [] } = dealt.encryption ?? {};
+  const { recipients = [], proofs = [] } = dealing.encryption ?? {};
   if (recipients.length !== count || proofs.length !== count) return false;
   if (recipients.some((key) => elementOfKey(key) === undefined)) return false;
-  if (!isNumberDealt(dealt, { keys: recipients, needs }, about)) return false;
-  const dealing = dealingDigest(dealt, recipients, about);
-  return recipients.every((_, i) => isPossessed(dealt, dealing, i + 1));
+  if (!isNumberDealt(dealing, { keys: recipients, needs: threshold }, context)) return false;
+  const digest = dealingDigest(dealing, recipients, context);
+  return recipients.every((_, i) => hasValidPossessionProof(dealing, digest, i + 1));
 }
 
 /**
- * Proves to everybody what a holder received. `key` is its block key. Returns `undefined` if that could reveal more than
- * this one share: the dealing is of protocol version 1, is for another key, or lacks the proof of possession.
+ * Proves publicly which share a holder received. `key` is its block key. Returns `undefined` if that could reveal more
+ * than this one share: the dealing is of protocol version 1, is for another key, or lacks the proof of possession.
  */
 export function blame(
-  dealt: DealtNumber,
-  { place, key: blockKey, about }: Recipient,
+  dealing: DealtNumber,
+  { place: index, key: blockKey, about: context }: Recipient,
   random: DealingOptions["random"],
 ): Shown | undefined {
   const key = deriveShareKey(blockKey, "dkg");
-  const recipients = dealt.encryption?.recipients;
-  if (recipients?.[place - 1] !== key.publicKey) return undefined;
-  if (!isPossessed(dealt, dealingDigest(dealt, recipients, about), place)) return undefined;
-  return revealSharedSecret(dealt, { place, key, about }, random);
+  const recipients = dealing.encryption?.recipients;
+  if (recipients?.[index - 1] !== key.publicKey) return undefined;
+  if (!hasValidPossessionProof(dealing, dealingDigest(dealing, recipients, context), index))
+    return undefined;
+  return revealSharedSecret(dealing, { place: index, key, about: context }, random);
 }

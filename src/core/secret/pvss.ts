@@ -14,30 +14,31 @@ import {
 import { type Equation, isProven, proofBytes, prove } from "./linear-proof.ts";
 
 /**
- * Sharing of a secret among keys, so that everybody can check it (after Schoenmakers 1999): share j is the value at j of a
- * random polynomial of degree `needs` − 1, and the secret its value at 0, all times the generator. Each share is sealed
- * for its holder (ElGamal). Proofs show that it is a share and, later, that the holder showed it, or dealt it to others.
+ * An encrypted share of publicly verifiable secret sharing (PVSS, after Schoenmakers 1999). Share j is the value at j
+ * of a random polynomial of degree `threshold` − 1, and the secret is its value at 0, all times the generator. Each
+ * share is encrypted to its holder with ElGamal. Proofs show that it is a valid share and, later, that the holder
+ * decrypted or reshared it correctly.
  */
 export interface SealedShare {
-  /** A random number times the generator. */
+  /** A random scalar times the generator. */
   readonly mask: Uint8Array;
-  /** The share, plus that number times the holder's key. */
+  /** The share, plus that scalar times the holder's public key. Feldman VSS puts a padded scalar here instead. */
   readonly masked: Uint8Array;
 }
 
-/** Who gets shares, in the order of their numbers, and how many of these open the secret. */
+/** The holders' public keys, in the order of their indexes, and the number of shares that reconstruct the secret. */
 export interface Holders {
   readonly keys: readonly PublicKey[];
   readonly needs: number;
 }
 
-/** Shares for all holders, and the proof that they belong together. */
+/** Encrypted shares for all holders, and the proof that they lie on one polynomial. */
 export interface Dealt {
   readonly shares: readonly SealedShare[];
   readonly proof: Uint8Array;
 }
 
-/** A holder's share, with the bytes that say what it is a share of. */
+/** A holder's encrypted share, with the context that identifies the secret. */
 export interface Held {
   readonly about: Uint8Array;
   readonly share: SealedShare;
@@ -45,51 +46,56 @@ export interface Held {
 
 type Random = (count: number) => Uint8Array;
 
-/** What the polynomial has at 0: `known` plus the first secret times `base`. */
-interface Constant {
+/** The constant term of the polynomial: the sum of `known`, plus the first secret times `base`. */
+interface ConstantTerm {
   readonly base: Element;
   readonly known: readonly Element[];
-  /** What else the first secret must fulfil. */
-  readonly also: readonly Equation[];
+  /** Further equations that the first secret must satisfy. */
+  readonly constraints: readonly Equation[];
 }
 
-const first = (secrets: readonly bigint[]): bigint => secrets[0] ?? 0n;
+const firstSecret = (secrets: readonly bigint[]): bigint => secrets[0] ?? 0n;
 
-/** The value at a place of the polynomial whose coefficients follow the first secret, without its constant. */
-function rest(secrets: readonly bigint[], { needs }: Holders, place: number): bigint {
+/** Evaluates the polynomial without its constant term. Its other coefficients follow the first secret. */
+function evaluateHigherTerms(
+  secrets: readonly bigint[],
+  { needs: threshold }: Holders,
+  index: number,
+): bigint {
   let sum = 0n;
-  for (let i = needs - 1; i > 0; i--)
-    sum = scalars.multiply(scalars.add(sum, secrets[i] ?? 0n), BigInt(place));
+  for (let i = threshold - 1; i > 0; i--)
+    sum = scalars.multiply(scalars.add(sum, secrets[i] ?? 0n), BigInt(index));
   return sum;
 }
 
-const secretsOf = ({ keys, needs }: Holders): number => needs + keys.length;
+const countSecrets = ({ keys, needs: threshold }: Holders): number => threshold + keys.length;
 
-/** Length of the proof of {@link Dealt}, in bytes. */
+/** Length of the proof in a {@link PvssDealing}, in bytes. */
 export function dealtProofBytes(holders: Holders): number {
-  return proofBytes(secretsOf(holders));
+  return proofBytes(countSecrets(holders));
 }
 
-/** What shares must fulfil to be those of one polynomial; `undefined` if some bytes are no elements. */
-function equationsOf(
+/** The equations that hold if the shares lie on one polynomial; `undefined` if some bytes are not a valid point. */
+function dealingEquations(
   shares: readonly SealedShare[],
   holders: Holders,
-  { base, known, also }: Constant,
+  { base, known, constraints }: ConstantTerm,
 ): readonly Equation[] | undefined {
-  const equations: Equation[] = [...also];
-  for (const [i, { mask, masked }] of shares.entries()) {
-    const [one, two] = [readElement(mask), readElement(masked)];
+  const equations: Equation[] = [...constraints];
+  for (const [i, { mask: ephemeralKey, masked: ciphertext }] of shares.entries()) {
+    const [ephemeral, encrypted] = [readElement(ephemeralKey), readElement(ciphertext)];
     const key = elementOfKey(holders.keys[i] ?? ("" as PublicKey));
-    if (one === undefined || two === undefined || key === undefined) return undefined;
-    const blind = (secrets: readonly bigint[]): bigint => secrets[holders.needs + i] ?? 0n;
+    if (ephemeral === undefined || encrypted === undefined || key === undefined) return undefined;
+    const ephemeralSecret = (secrets: readonly bigint[]): bigint =>
+      secrets[holders.needs + i] ?? 0n;
     equations.push(
-      { sum: one, terms: [[groupGenerator, blind]] },
+      { sum: ephemeral, terms: [[groupGenerator, ephemeralSecret]] },
       {
-        sum: known.reduce((sum, element) => sum.subtract(element), two),
+        sum: known.reduce((sum, element) => sum.subtract(element), encrypted),
         terms: [
-          [base, first],
-          [groupGenerator, (secrets) => rest(secrets, holders, i + 1)],
-          [key, blind],
+          [base, firstSecret],
+          [groupGenerator, (secrets) => evaluateHigherTerms(secrets, holders, i + 1)],
+          [key, ephemeralSecret],
         ],
       },
     );
@@ -97,223 +103,248 @@ function equationsOf(
   return equations;
 }
 
-const bytesOf = ({ mask, masked }: SealedShare): readonly Uint8Array[] => [mask, masked];
+const shareBytes = ({
+  mask: ephemeralKey,
+  masked: ciphertext,
+}: SealedShare): readonly Uint8Array[] => [ephemeralKey, ciphertext];
 
-/** The bytes that a proof is about. It names everything in the equations: nobody may choose any of that afterwards. */
-function statement(
-  about: Uint8Array,
+/**
+ * The bytes to which a proof is bound. They include everything in the equations, so a prover cannot choose any of it
+ * later.
+ */
+function dealingTranscript(
+  context: Uint8Array,
   shares: readonly SealedShare[],
-  { keys, needs }: Holders,
+  { keys, needs: threshold }: Holders,
 ): Uint8Array {
-  const to = [Uint8Array.of(needs), ...keys.map(fromHex)];
-  return concatBytes([about, ...to, ...shares.flatMap(bytesOf)]);
+  const recipients = [Uint8Array.of(threshold), ...keys.map(fromHex)];
+  return concatBytes([context, ...recipients, ...shares.flatMap(shareBytes)]);
 }
 
-/** The same for a proof by the holder of a share. */
-function ofHolder({ about, share }: Held, key: PublicKey): Uint8Array {
-  return concatBytes([about, fromHex(key), ...bytesOf(share)]);
+/** The context of a proof by the holder of a share. */
+function holderContext({ about: context, share }: Held, key: PublicKey): Uint8Array {
+  return concatBytes([context, fromHex(key), ...shareBytes(share)]);
 }
 
 function dealWith(
   secret: bigint,
-  constant: Constant,
-  { holders, about, random }: { holders: Holders; about: Uint8Array; random: Random },
+  constant: ConstantTerm,
+  { holders, about: context, random }: { holders: Holders; about: Uint8Array; random: Random },
 ): Dealt {
-  const { keys, needs } = holders;
-  assert(needs >= 1 && needs <= keys.length, "the shares suffice");
-  const others = Array.from({ length: secretsOf(holders) - 1 }, () => scalars.from(random(64)));
-  const secrets = [secret, ...others];
+  const { keys, needs: threshold } = holders;
+  assert(
+    threshold >= 1 && threshold <= keys.length,
+    "the threshold is between 1 and the number of holders",
+  );
+  const randomSecrets = Array.from({ length: countSecrets(holders) - 1 }, () =>
+    scalars.from(random(64)),
+  );
+  const secrets = [secret, ...randomSecrets];
   const shares = keys.map((key, i): SealedShare => {
     const element = elementOfKey(key);
     assert(element !== undefined, "a holder's key is sound");
-    const blind = secrets[needs + i] ?? 0n;
-    const masked = secretSum([
+    const ephemeralSecret = secrets[threshold + i] ?? 0n;
+    const ciphertext = secretSum([
       [constant.base, secret],
-      [groupGenerator, rest(secrets, holders, i + 1)],
-      [element, blind],
+      [groupGenerator, evaluateHigherTerms(secrets, holders, i + 1)],
+      [element, ephemeralSecret],
     ]);
     return {
-      mask: writeElement(secretSum([[groupGenerator, blind]])),
-      masked: writeElement(constant.known.reduce((sum, one) => sum.add(one), masked)),
+      mask: writeElement(secretSum([[groupGenerator, ephemeralSecret]])),
+      masked: writeElement(constant.known.reduce((sum, element) => sum.add(element), ciphertext)),
     };
   });
-  const equations = equationsOf(shares, holders, constant);
-  assert(equations !== undefined, "own shares can be read");
+  const equations = dealingEquations(shares, holders, constant);
+  assert(equations !== undefined, "shares that we encoded can be decoded");
   return {
     shares,
-    proof: prove(statement(about, shares, holders), { equations, secrets }, random),
+    proof: prove(dealingTranscript(context, shares, holders), { equations, secrets }, random),
   };
 }
 
-const ofSecret: Constant = { base: groupGenerator, known: [], also: [] };
+const newSecretTerm: ConstantTerm = { base: groupGenerator, known: [], constraints: [] };
 
 /** A new secret that can be shared. */
 export interface NewSecret {
-  /** 32 bytes that nobody else knows. */
+  /** The symmetric key that is derived from the secret, 32 bytes. */
   readonly key: Uint8Array;
-  /** Shares it. `about` says what for: the shares are valid for nothing else. */
-  readonly deal: (holders: Holders, about: Uint8Array) => Dealt;
+  /** Deals shares of the secret. They are valid only in `context`. */
+  readonly deal: (holders: Holders, context: Uint8Array) => Dealt;
 }
 
-/** Makes a secret. `random` returns that many random bytes. */
+/** Generates a secret. `random(count)` returns `count` random bytes. */
 export function newSecret(random: Random): NewSecret {
   const secret = scalars.from(random(64));
   return {
-    key: keyOf(secretSum([[groupGenerator, secret]])),
-    deal: (holders, about) => dealWith(secret, ofSecret, { holders, about, random }),
+    key: deriveKey(secretSum([[groupGenerator, secret]])),
+    deal: (holders, context) =>
+      dealWith(secret, newSecretTerm, { holders, about: context, random }),
   };
 }
 
-function keyOf(secret: Element): Uint8Array {
+function deriveKey(secret: Element): Uint8Array {
   return sha512Half(writeElement(secret));
 }
 
-/** Whether all holders got a share of one secret. */
-export function isDealt({ shares, proof }: Dealt, holders: Holders, about: Uint8Array): boolean {
+/** Verifies that all holders received a share of the same secret. */
+export function isDealt({ shares, proof }: Dealt, holders: Holders, context: Uint8Array): boolean {
   if (shares.length !== holders.keys.length) return false;
-  const equations = equationsOf(shares, holders, ofSecret);
-  const secrets = secretsOf(holders);
+  const equations = dealingEquations(shares, holders, newSecretTerm);
+  const secrets = countSecrets(holders);
   return (
     equations !== undefined &&
-    isProven(statement(about, shares, holders), { equations, secrets }, proof)
+    isProven(dealingTranscript(context, shares, holders), { equations, secrets }, proof)
   );
 }
 
-/** What a share is: `masked` less the holder's secret number times `mask`. */
-function ofShare(share: SealedShare, key: PublicKey): Constant | undefined {
-  const [mask, masked] = [readElement(share.mask), readElement(share.masked)];
+/** A decrypted share as a constant term: the ciphertext minus the holder's secret scalar times the ephemeral key. */
+function shareTerm(share: SealedShare, key: PublicKey): ConstantTerm | undefined {
+  const [ephemeralKey, ciphertext] = [readElement(share.mask), readElement(share.masked)];
   const element = elementOfKey(key);
-  if (mask === undefined || masked === undefined || element === undefined) return undefined;
-  const also = [{ sum: element, terms: [[groupGenerator, first]] }] as const;
-  return { base: mask.negate(), known: [masked], also };
+  if (ephemeralKey === undefined || ciphertext === undefined || element === undefined)
+    return undefined;
+  const constraints = [{ sum: element, terms: [[groupGenerator, firstSecret]] }] as const;
+  return { base: ephemeralKey.negate(), known: [ciphertext], constraints };
 }
 
-/** A key with which shares were sealed. */
+/** A key pair to which shares are encrypted. */
 export interface HolderKey {
   readonly publicKey: PublicKey;
   readonly seed: Uint8Array;
 }
 
-/** Deals a share to other holders: so many old ones give these new shares of the same secret, see {@link joinDealt}. */
+/**
+ * Reshares one share to new holders. {@link combineResharings} turns a threshold of resharings into new shares of the
+ * same secret.
+ */
 export function dealShare(
   held: Held,
   { publicKey, seed }: HolderKey,
   { holders, random }: { readonly holders: Holders; readonly random: Random },
 ): Dealt {
-  const constant = ofShare(held.share, publicKey);
+  const constant = shareTerm(held.share, publicKey);
   assert(constant !== undefined, "a holder's share was checked");
-  const about = ofHolder(held, publicKey);
-  return dealWith(scalarOfSeed(seed), constant, { holders, about, random });
+  const context = holderContext(held, publicKey);
+  return dealWith(scalarOfSeed(seed), constant, { holders, about: context, random });
 }
 
-/** Whether the holder with this key dealt its share. */
+/** Verifies that the holder of `holderKey` reshared its own share. */
 export function isShareDealt(
   { shares, proof }: Dealt,
   held: Held & { readonly by: PublicKey },
   holders: Holders,
 ): boolean {
-  const constant = ofShare(held.share, held.by);
-  const about = ofHolder(held, held.by);
+  const constant = shareTerm(held.share, held.by);
+  const context = holderContext(held, held.by);
   if (constant === undefined || shares.length !== holders.keys.length) return false;
-  const equations = equationsOf(shares, holders, constant);
-  const secrets = secretsOf(holders);
+  const equations = dealingEquations(shares, holders, constant);
+  const secrets = countSecrets(holders);
   return (
     equations !== undefined &&
-    isProven(statement(about, shares, holders), { equations, secrets }, proof)
+    isProven(dealingTranscript(context, shares, holders), { equations, secrets }, proof)
   );
 }
 
-/** A share that its holder opened, with the proof. */
+/** A point that a holder decrypted, with the proof of correct decryption. */
 export interface Shown {
   readonly value: Uint8Array;
   readonly proof: Uint8Array;
 }
 
-/** Length of the proof of {@link Shown}, in bytes. */
+/** Length of the proof in a {@link Decryption}, in bytes. */
 export const shownProofBytes: number = proofBytes(1);
 
-function equationsOfShown({
+function decryptionEquations({
   share,
   value,
-  by,
+  by: holderKey,
 }: {
   readonly share: SealedShare;
   value: Uint8Array;
   by: PublicKey;
 }): readonly Equation[] | undefined {
-  const constant = ofShare(share, by);
+  const constant = shareTerm(share, holderKey);
   const element = readElement(value);
   if (constant === undefined || element === undefined) return undefined;
-  const { base, known, also } = constant;
-  const sum = known.reduce((left, one) => left.subtract(one), element);
-  return [...also, { sum, terms: [[base, first]] }];
+  const { base, known, constraints } = constant;
+  const sum = known.reduce((left, term) => left.subtract(term), element);
+  return [...constraints, { sum, terms: [[base, firstSecret]] }];
 }
 
-function shownBytes(held: Held, key: PublicKey, value: Uint8Array): Uint8Array {
-  return concatBytes([ofHolder(held, key), value]);
+function decryptionTranscript(held: Held, key: PublicKey, value: Uint8Array): Uint8Array {
+  return concatBytes([holderContext(held, key), value]);
 }
 
-/** Opens a share for everybody. */
+/** Decrypts a share for publication, and proves that the decryption is correct. */
 export function showShare(held: Held, { publicKey, seed }: HolderKey, random: Random): Shown {
   const { share } = held;
-  const constant = ofShare(share, publicKey);
+  const constant = shareTerm(share, publicKey);
   assert(constant !== undefined, "a holder's share was checked");
   const secret = scalarOfSeed(seed);
-  const masked = secretSum([[constant.base, secret]]);
-  const value = writeElement(constant.known.reduce((sum, one) => sum.add(one), masked));
-  const equations = equationsOfShown({ share, value, by: publicKey });
-  assert(equations !== undefined, "an own share can be read");
-  const proof = prove(shownBytes(held, publicKey, value), { equations, secrets: [secret] }, random);
+  const unblinding = secretSum([[constant.base, secret]]);
+  const value = writeElement(constant.known.reduce((sum, element) => sum.add(element), unblinding));
+  const equations = decryptionEquations({ share, value, by: publicKey });
+  assert(equations !== undefined, "a share that we encoded can be decoded");
+  const proof = prove(
+    decryptionTranscript(held, publicKey, value),
+    { equations, secrets: [secret] },
+    random,
+  );
   return { value, proof };
 }
 
-/** Whether this is the share of the holder with this key. */
+/** Verifies that a value is the decrypted share of the holder of `holderKey`. */
 export function isShown({ value, proof }: Shown, held: Held & { readonly by: PublicKey }): boolean {
-  const { share, by } = held;
-  const equations = equationsOfShown({ share, value, by });
+  const { share, by: holderKey } = held;
+  const equations = decryptionEquations({ share, value, by: holderKey });
   if (equations === undefined) return false;
-  return isProven(shownBytes(held, by, value), { equations, secrets: 1 }, proof);
+  return isProven(decryptionTranscript(held, holderKey, value), { equations, secrets: 1 }, proof);
 }
 
-/** How much the value at each place counts for the value at 0 of the polynomial through all of them (Lagrange). */
-export function weights(places: readonly number[]): readonly bigint[] {
-  return places.map((place) =>
-    places
-      .filter((other) => other !== place)
+/** Returns the Lagrange coefficients for interpolating the value at 0 from the values at `indexes`. */
+export function weights(indexes: readonly number[]): readonly bigint[] {
+  return indexes.map((index) =>
+    indexes
+      .filter((other) => other !== index)
       .reduce((weight, other) => {
-        const over = scalars.subtract(BigInt(other), BigInt(place));
-        return scalars.divide(scalars.multiply(weight, BigInt(other)), over);
+        const denominator = scalars.subtract(BigInt(other), BigInt(index));
+        return scalars.divide(scalars.multiply(weight, BigInt(other)), denominator);
       }, 1n),
   );
 }
 
-/** Sums up elements by the places of their holders, so that the value at 0 results. */
-function atZero(values: ReadonlyMap<number, Uint8Array>): Element {
-  const counts = weights([...values.keys()]);
+/** Interpolates the value at 0 from points that are keyed by holder index. */
+function interpolateAtZero(values: ReadonlyMap<number, Uint8Array>): Element {
+  const coefficients = weights([...values.keys()]);
   return publicSum(
     [...values.values()].map((bytes, i) => {
       const element = readElement(bytes);
-      assert(element !== undefined, "only checked shares are summed up");
-      return [element, counts[i] ?? 0n] as const;
+      assert(element !== undefined, "only verified shares are interpolated");
+      return [element, coefficients[i] ?? 0n] as const;
     }),
   );
 }
 
-/** Returns the key of a secret from as many checked shares as it needs, by the numbers of their holders, from 1 on. */
-export function keyFrom(shown: ReadonlyMap<number, Uint8Array>): Uint8Array {
-  return keyOf(atZero(shown));
+/** Reconstructs the symmetric key from a threshold of verified, decrypted shares, keyed by holder index (from 1). */
+export function keyFrom(shares: ReadonlyMap<number, Uint8Array>): Uint8Array {
+  return deriveKey(interpolateAtZero(shares));
 }
 
-/** Returns the new shares, from what as many old holders as were needed dealt, by their numbers, from 1 on. */
+/** Returns the new holders' encrypted shares, from a threshold of resharings keyed by old holder index (from 1). */
 export function joinDealt(
-  dealt: ReadonlyMap<number, readonly SealedShare[]>,
+  resharings: ReadonlyMap<number, readonly SealedShare[]>,
 ): readonly SealedShare[] {
-  const [any = []] = dealt.values();
-  const joined = (i: number, part: keyof SealedShare): Uint8Array =>
+  const [firstResharing = []] = resharings.values();
+  const combine = (i: number, field: keyof SealedShare): Uint8Array =>
     writeElement(
-      atZero(
-        new Map([...dealt].map(([by, shares]) => [by, shares[i]?.[part] ?? new Uint8Array(0)])),
+      interpolateAtZero(
+        new Map(
+          [...resharings].map(([dealer, shares]) => [
+            dealer,
+            shares[i]?.[field] ?? new Uint8Array(0),
+          ]),
+        ),
       ),
     );
-  return any.map((_, i) => ({ mask: joined(i, "mask"), masked: joined(i, "masked") }));
+  return firstResharing.map((_, i) => ({ mask: combine(i, "mask"), masked: combine(i, "masked") }));
 }

@@ -11,52 +11,57 @@ import { sha256, sha256Bytes } from "../crypto/index.ts";
 import { evaluate, weighted, weightsAt } from "./field.ts";
 
 /**
- * Sharing of a secret (Shamir 1979): each byte is the value at 0 of a random polynomial of degree `needs` − 1, and a share
- * has its values at another place. Fewer than `needs` shares say nothing about the secret.
+ * A share of Shamir's secret sharing (1979). Each byte of the secret is the value at 0 of a random polynomial of degree
+ * `needs` − 1, and a share holds the values at another point. Fewer than `needs` shares reveal nothing about the
+ * secret.
  */
 export interface SecretShare {
   readonly needs: number;
-  /** The place of this share: 1, 2, 3, … */
+  /** The point at which the polynomials are evaluated: 1, 2, 3, … */
   readonly number: number;
   readonly bytes: Uint8Array;
 }
 
-/** A secret is split into at most so many shares. */
+/** The maximum number of shares of one secret. */
 export const sharesMax = 16;
 const saltBytes = 32;
 const digestBytes = 32;
 
-/** Splits a secret. `random` returns that many random bytes. */
+/** Splits a secret into `of` shares, of which any `needs` restore it. `random(count)` returns `count` random bytes. */
 export function splitSecret(
   secret: Uint8Array,
-  { needs, of }: { readonly needs: number; readonly of: number },
+  { needs, of: count }: { readonly needs: number; readonly of: number },
   random: (count: number) => Uint8Array,
 ): readonly SecretShare[] {
-  assert(needs >= 1 && needs <= of && of <= sharesMax, "the shares suffice, and are few");
+  assert(
+    needs >= 1 && needs <= count && count <= sharesMax,
+    "the threshold and the share count are in range",
+  );
   const body = concatBytes([Uint8Array.of(needs), random(saltBytes), secret]);
-  const shareOf = sharesOf(concatBytes([body, sha256Bytes(body)]));
-  return Array.from({ length: of }, (_, i) => shareOf(i + 1));
+  const computeShare = shareGenerator(concatBytes([body, sha256Bytes(body)]));
+  return Array.from({ length: count }, (_, i) => computeShare(i + 1));
 }
 
 /**
- * Returns the shares of what is split: `needs`, a salt, the secret, and a digest of all three. The polynomials follow from
- * it, so that whoever has restored it can tell which shares are wrong. Without the digest, a holder could change what the
- * others restore, in a way that he chooses.
+ * Returns a function that computes each share of a payload: `needs`, a salt, the secret, and a digest of all three. The
+ * polynomials are derived from the payload, so a caller that has restored it can tell which shares are wrong. Without
+ * the digest, a holder could make a chosen change to the secret that the others restore.
  */
-function sharesOf(whole: Uint8Array): (number: number) => SecretShare {
-  const [needs = 1] = whole;
-  const seed = whole.subarray(0, 1 + saltBytes);
-  const coefficients = keyStream(seed, (needs - 1) * whole.length);
+function shareGenerator(payload: Uint8Array): (number: number) => SecretShare {
+  const [needs = 1] = payload;
+  const seed = payload.subarray(0, 1 + saltBytes);
+  const coefficients = keyStream(seed, (needs - 1) * payload.length);
   return (number) => ({
-    ...{ needs, number },
-    bytes: whole.map((byte, at) => {
-      const others = coefficients.subarray(at * (needs - 1), (at + 1) * (needs - 1));
+    needs,
+    number,
+    bytes: payload.map((byte, offset) => {
+      const others = coefficients.subarray(offset * (needs - 1), (offset + 1) * (needs - 1));
       return evaluate([byte, ...others], number);
     }),
   });
 }
 
-/** Returns bytes that look random to whoever does not know the seed. */
+/** Expands a seed into pseudorandom bytes: SHA-256 in counter mode. */
 export function keyStream(seed: Uint8Array, length: number): Uint8Array {
   const count = Math.ceil(length / digestBytes);
   const blocks = Array.from({ length: count }, (_, i) => sha256Bytes(seed, bigEndian(i, 4)));
@@ -69,44 +74,52 @@ export interface Joined {
   readonly wrong: readonly SecretShare[];
 }
 
-/** Restores a secret from any right shares among those that are given. Faults: TOO_FEW_SHARES, SHARES_CONTRADICT. */
+/** Restores a secret from any valid shares among the given ones. Faults: TOO_FEW_SHARES, SHARES_CONTRADICT. */
 export function joinSecret(shares: readonly SecretShare[]): Result<Joined> {
-  const given = [
+  const distinct = [
     ...new Map(shares.map((share) => [`${share.number} ${sha256(share.bytes)}`, share])).values(),
   ];
-  const says = (needs: number): number => given.filter((share) => share.needs === needs).length;
-  const claims = [...new Set(given.map(({ needs }) => needs))].sort((a, b) => says(b) - says(a));
+  const countClaims = (needs: number): number =>
+    distinct.filter((share) => share.needs === needs).length;
+  const claims = [...new Set(distinct.map(({ needs }) => needs))].sort(
+    (a, b) => countClaims(b) - countClaims(a),
+  );
   for (const needs of claims)
-    for (const some of subsets(given, needs)) {
-      const whole = wholeIn(some);
-      if (whole === undefined) continue;
-      const shareOf = sharesOf(whole);
+    for (const subset of subsets(distinct, needs)) {
+      const payload = restorePayload(subset);
+      if (payload === undefined) continue;
+      const computeShare = shareGenerator(payload);
       return ok({
-        secret: whole.subarray(1 + saltBytes, -digestBytes),
-        wrong: given.filter(({ number, bytes }) => !equalBytes(shareOf(number).bytes, bytes)),
+        secret: payload.subarray(1 + saltBytes, -digestBytes),
+        wrong: distinct.filter(
+          ({ number, bytes }) => !equalBytes(computeShare(number).bytes, bytes),
+        ),
       });
     }
   const [needs = 1] = claims;
-  return given.length < needs
-    ? fail("TOO_FEW_SHARES", `${needs} different shares are needed, and ${given.length} are here`)
-    : fail("SHARES_CONTRADICT", "too few of these shares are right; add others");
+  return distinct.length < needs
+    ? fail(
+        "TOO_FEW_SHARES",
+        `${needs} different shares are needed, but only ${distinct.length} were given`,
+      )
+    : fail("SHARES_CONTRADICT", "too few of these shares are valid; add other shares");
 }
 
-/** Returns what was split, if these shares restore it. */
-function wholeIn(shares: readonly SecretShare[]): Uint8Array | undefined {
+/** Interpolates the payload from these shares; `undefined` if its digest does not match. */
+function restorePayload(shares: readonly SecretShare[]): Uint8Array | undefined {
   const numbers = shares.map(({ number }) => number);
   const weights = weightsAt(numbers, 0);
   const length = Math.min(...shares.map(({ bytes }) => bytes.length));
-  const whole = Uint8Array.from({ length }, (_, at) =>
+  const payload = Uint8Array.from({ length }, (_, offset) =>
     weighted(
       weights,
-      shares.map(({ bytes }) => bytes[at] ?? 0),
+      shares.map(({ bytes }) => bytes[offset] ?? 0),
     ),
   );
-  const body = whole.subarray(0, -digestBytes);
-  const isRight =
-    body.length > saltBytes && equalBytes(sha256Bytes(body), whole.subarray(-digestBytes));
-  return isRight ? whole : undefined;
+  const body = payload.subarray(0, -digestBytes);
+  const isValid =
+    body.length > saltBytes && equalBytes(sha256Bytes(body), payload.subarray(-digestBytes));
+  return isValid ? payload : undefined;
 }
 
 /** All choices of `count` shares with different numbers. */

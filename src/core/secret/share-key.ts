@@ -6,8 +6,8 @@ import type { HolderKey } from "./pvss.ts";
 export type SharePurpose = "dkg" | "embargo";
 
 /**
- * Derives the key to which one protocol encrypts a writer's shares. Whatever that key reveals says nothing about the block
- * key, or about the key of the other protocol. It needs no file, and is gone when the block key is erased.
+ * Derives the key to which one protocol encrypts a writer's shares. Nothing that this key reveals exposes the block key
+ * or the other protocol's key. It needs no file, and it is gone once the block key is erased.
  */
 export function deriveShareKey(
   blockKey: Pick<HolderKey, "seed">,
@@ -19,7 +19,7 @@ export function deriveShareKey(
 }
 
 /**
- * Stands for a writer that has announced no share keys. Nobody can decrypt what is encrypted to it: it is the SHA-256 of
+ * The placeholder key of a writer that has announced no share keys. Nobody can decrypt with it: it is the SHA-256 of
  * "smalti/no-recipient/v1\n1", which encodes a point.
  */
 export const noRecipient =

@@ -174,20 +174,20 @@ describe("a publisher's share", () => {
     const many = Array.from({ length: 16 }, (_, i) => of(`greedy ${i}`, 256)).flat();
     const pending = open(many);
     assert.equal(pending.size, limits.pendingUpdatesMax);
-    const { isThere, leaves } = roomFor(key("alice"), [...pending.values()]);
-    assert.ok(isThere && leaves !== undefined);
+    const { isAdmitted, evicted } = roomFor(key("alice"), [...pending.values()]);
+    assert.ok(isAdmitted && evicted !== undefined);
     assert.equal(
-      leaves.acceptedMs,
+      evicted.acceptedMs,
       255,
       "the newest update of the first publisher that has the most",
     );
     const fair = open(Array.from({ length: limits.pendingUpdatesMax }, (_, i) => `p${i}`));
     assert.deepEqual(
       roomFor(key("p7"), [...fair.values()]),
-      { isThere: false },
+      { isAdmitted: false },
       "nobody is the busiest",
     );
-    assert.deepEqual(roomFor(key("alice"), [...fair.values()]), { isThere: false });
+    assert.deepEqual(roomFor(key("alice"), [...fair.values()]), { isAdmitted: false });
   });
 });
 

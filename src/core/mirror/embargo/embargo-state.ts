@@ -19,39 +19,50 @@ import { type Holders, noRecipient, type SealedShare } from "../../secret/index.
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
 import { shareShape, shareValue } from "./embargo-terms.ts";
 
-/** States of an embargo, by number. The order never changes. */
+/** The phases of an embargo. The state stores the index, so the order must never change. */
 const phases = ["sealed", "due", "open", "void", "over"] as const;
 
-/** An embargo, as long as its sealed tree exists. It is part of the replicated state; a {@link Seal} has the rest. */
+/**
+ * An embargo in the replicated state. It lasts as long as its sealed tree. Its {@link Seal} in the store has the rest.
+ */
 export interface Embargo {
-  /** The sealed tree. */
+  /** The sealed tree, which holds the encrypted content. */
   readonly tree: string;
   readonly publisher: PublicKey;
   /** Order time at which it ends, milliseconds. */
   readonly untilMs: number;
   /**
-   * `due`: writers show their shares. `open`: its updates are released one after the other. `over`: all of them are.
-   * `void`: the publisher sealed something else.
+   * `sealed`: the end has not been reached. `due`: the writers reveal their shares. `open`: the key is reconstructed,
+   * and the updates are released one at a time. `over`: all are released. `void`: the decrypted data was not a valid
+   * release.
    */
   readonly phase: (typeof phases)[number];
-  /** The epoch whose writers hold the shares, and the digest that these are about. */
+  /** The epoch whose writers hold the shares, and the PVSS context that binds the shares to this embargo. */
   readonly epoch: number;
   readonly about: Digest;
-  /** The update that was released last. It must be finished before the next one. */
+  /** The most recently released update. It must finish before the next one is released. */
   readonly awaited: Digest | undefined;
 }
 
 export function embargoValue(id: Digest, embargo: Embargo): Value {
-  const { tree, publisher, untilMs, phase, epoch, about, awaited } = embargo;
-  const next = awaited === undefined ? null : fromHex(awaited);
-  const shares = [epoch, fromHex(about)];
+  const {
+    tree,
+    publisher,
+    untilMs,
+    phase,
+    epoch,
+    about: context,
+    awaited: releasedUpdate,
+  } = embargo;
+  const next = releasedUpdate === undefined ? null : fromHex(releasedUpdate);
+  const shares = [epoch, fromHex(context)];
   return [fromHex(id), tree, fromHex(publisher), untilMs, phases.indexOf(phase), shares, next];
 }
 
 export const embargoShape: Shape<readonly [Digest, Embargo]> = (value, what) => {
-  const [id, tree, publisher, untilMs, number, shares, awaited] = fields(7)(value, what);
-  const [epoch, about] = fields(2)(shares, `${what}.shares`);
-  const phase = phases[natural(phases.length - 1)(number, `${what}.phase`)];
+  const [id, tree, publisher, untilMs, phaseIndex, shares, releasedUpdate] = fields(7)(value, what);
+  const [epoch, context] = fields(2)(shares, `${what}.shares`);
+  const phase = phases[natural(phases.length - 1)(phaseIndex, `${what}.phase`)];
   require(phase !== undefined, `${what}.phase is known`);
   return [
     digest(id, `${what}.id`),
@@ -61,44 +72,55 @@ export const embargoShape: Shape<readonly [Digest, Embargo]> = (value, what) => 
       untilMs: natural()(untilMs, `${what}.untilMs`),
       phase,
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-      about: digest(about, `${what}.about`),
-      awaited: optional(digest)(awaited, `${what}.awaited`) ?? undefined,
+      about: digest(context, `${what}.about`),
+      awaited: optional(digest)(releasedUpdate, `${what}.awaited`) ?? undefined,
     },
   ];
 };
 
-/** What the store has about an embargo: its sealed updates, and the shares in their key. */
+/** The stored part of an embargo: its encrypted updates, and the PVSS shares of their key. */
 export interface Seal {
-  /** Change list of the update that brought it. */
+  /** The change list of the update that created the embargo. */
   readonly changes: Digest;
   readonly body: Uint8Array;
-  /** The publishers who signed the embargo. They also sign for what it releases. */
+  /** The publishers that signed the embargo. Their approval also counts for the updates that it releases. */
   readonly approvedBy: readonly PublicKey[];
-  /** The holders, by their block keys. */
+  /** The shareholders, identified by their block keys. */
   readonly holders: Holders;
   /** The keys to which `shares` are encrypted; `undefined` for the block keys. */
   readonly recipients?: readonly PublicKey[] | undefined;
   readonly shares: readonly SealedShare[];
-  /** Numbers of holders who signed a false proof. Their words are ignored. */
+  /** Indexes of the holders that signed an invalid proof. Their further messages are ignored. */
   readonly liars: ReadonlySet<number>;
-  /** Opened shares, by the numbers of their holders. */
+  /** Decrypted shares, by holder index. */
   readonly shown: ReadonlyMap<number, Uint8Array>;
-  /** Shares for the writers of the epoch `to`, by the numbers of the present holders. */
+  /** A resharing in progress: the epoch of the new holders, and the shares dealt to them, by current holder index. */
   readonly to: number;
   readonly dealt: ReadonlyMap<number, readonly SealedShare[]>;
-  /** The keys to which the shares in `dealt` are encrypted; `undefined` for the block keys. */
+  /** The keys to which the shares in `resharings` are encrypted; `undefined` for the block keys. */
   readonly nextRecipients?: readonly PublicKey[] | undefined;
-  /** The key, once it is open. */
+  /** The key, once it is reconstructed. */
   readonly key: Uint8Array | undefined;
 }
 
-/** Whether a holder can decrypt its share: it had announced its share keys in time. */
-export function hasShare({ recipients }: Seal, number: number): boolean {
-  return recipients?.[number - 1] !== noRecipient;
+/** Whether a holder can decrypt its share, which requires that it announced its share keys in time. */
+export function hasShare({ recipients }: Seal, index: number): boolean {
+  return recipients?.[index - 1] !== noRecipient;
 }
 
 export function encodeSeal(seal: Seal): Uint8Array {
-  const { changes, body, approvedBy, holders, shares, liars, shown, to, dealt, key } = seal;
+  const {
+    changes,
+    body,
+    approvedBy,
+    holders,
+    shares,
+    liars: faulty,
+    shown: revealed,
+    to: nextEpoch,
+    dealt: resharings,
+    key,
+  } = seal;
   assert(holders.keys.length === shares.length, "every holder has a share");
   const recipients = [seal.recipients, seal.nextRecipients].map(
     (keys) => keys?.map(fromHex) ?? null,
@@ -109,28 +131,28 @@ export function encodeSeal(seal: Seal): Uint8Array {
     approvedBy.map(fromHex),
     [holders.needs, holders.keys.map(fromHex)],
     shares.map(shareValue),
-    [...liars],
-    [...shown].map(([number, value]) => [number, value]),
-    [to, [...dealt].map(([number, of]) => [number, of.map(shareValue)])],
+    [...faulty],
+    [...revealed].map(([index, value]) => [index, value]),
+    [nextEpoch, [...resharings].map(([index, reshared]) => [index, reshared.map(shareValue)])],
     key ?? null,
     // A seal of protocol version 1 keeps its encoding.
     ...(recipients.some((keys) => keys !== null) ? recipients : []),
   ]);
 }
 
-const most = limits.committeeWritersMax;
-const numberShape = natural(most);
+const writersMax = limits.committeeWritersMax;
+const indexShape = natural(writersMax);
 
 const sealShape: Shape<Seal> = (value, what) => {
-  const [changes, body, approvedBy, holding, shares, ...more] = fields(9, 2)(value, what);
-  const [liars, shown, dealing, key, recipients = null, nextRecipients = null] = more;
-  const [needs, keys] = fields(2)(holding, `${what}.holders`);
-  const [to, dealt] = fields(2)(dealing, `${what}.dealing`);
-  const sharesShape = list(shareShape, most);
-  const numbered = <T>(shape: Shape<T>): Shape<readonly [number, T]> => {
+  const [changes, body, approvedBy, holders, shares, ...more] = fields(9, 2)(value, what);
+  const [faulty, revealed, resharing, key, recipients = null, nextRecipients = null] = more;
+  const [needs, keys] = fields(2)(holders, `${what}.holders`);
+  const [nextEpoch, resharings] = fields(2)(resharing, `${what}.dealing`);
+  const sharesShape = list(shareShape, writersMax);
+  const indexed = <T>(shape: Shape<T>): Shape<readonly [number, T]> => {
     return (item, name) => {
-      const [number, of] = fields(2)(item, name);
-      return [numberShape(number, `${name}.number`), shape(of, `${name}.of`)];
+      const [index, entry] = fields(2)(item, name);
+      return [indexShape(index, `${name}.number`), shape(entry, `${name}.of`)];
     };
   };
   return {
@@ -138,14 +160,14 @@ const sealShape: Shape<Seal> = (value, what) => {
     body: bytes(limits.messageBytesMax)(body, `${what}.body`),
     approvedBy: list(publicKey, limits.approversMax + 1)(approvedBy, `${what}.approvedBy`),
     holders: {
-      needs: numberShape(needs, `${what}.needs`),
-      keys: list(publicKey, most)(keys, `${what}.keys`),
+      needs: indexShape(needs, `${what}.needs`),
+      keys: list(publicKey, writersMax)(keys, `${what}.keys`),
     },
     shares: sharesShape(shares, `${what}.shares`),
-    liars: new Set(list(numberShape, most)(liars, `${what}.liars`)),
-    shown: new Map(list(numbered(exactBytes(32)), most)(shown, `${what}.shown`)),
-    to: natural(limits.epochsMax)(to, `${what}.to`),
-    dealt: new Map(list(numbered(sharesShape), most)(dealt, `${what}.dealt`)),
+    liars: new Set(list(indexShape, writersMax)(faulty, `${what}.liars`)),
+    shown: new Map(list(indexed(exactBytes(32)), writersMax)(revealed, `${what}.shown`)),
+    to: natural(limits.epochsMax)(nextEpoch, `${what}.to`),
+    dealt: new Map(list(indexed(sharesShape), writersMax)(resharings, `${what}.dealt`)),
     key: optional(exactBytes(32))(key, `${what}.key`) ?? undefined,
     recipients: optional(recipientsShape)(recipients, `${what}.recipients`) ?? undefined,
     nextRecipients: optional(recipientsShape)(nextRecipients, what) ?? undefined,
@@ -155,6 +177,6 @@ const sealShape: Shape<Seal> = (value, what) => {
 /** Reads a seal from the store. */
 export function decodeSeal(stored: Uint8Array): Seal {
   const seal = read(stored, sealShape, "seal");
-  assert(seal.ok, "the store has what was written");
+  assert(seal.ok, "a stored seal can be decoded");
   return seal.value;
 }

@@ -35,15 +35,15 @@ import { recipientsShape } from "../threshold/share-keys-codec.ts";
 import { idOf } from "../update/signed.ts";
 import type { UpdateRecord } from "../update/update.ts";
 
-/** What an update says about the embargo on the sealed tree that it writes. */
+/** The part of an update that creates or reschedules the embargo on a sealed tree. */
 export interface EmbargoTerms {
   /** Order time at which the embargo ends, POSIX milliseconds. */
   readonly untilMs: number;
-  /** What appears then. Absent in an update that only changes the time. */
+  /** The updates to publish at that time. Absent in an update that only reschedules the embargo. */
   readonly sealed?: SealedUpdates | undefined;
 }
 
-/** Signed updates under a key that is shared among the writers of an epoch. */
+/** Signed updates, encrypted under a key that is shared among the writers of an epoch by PVSS. */
 export interface SealedUpdates {
   readonly epoch: number;
   readonly body: Uint8Array;
@@ -52,41 +52,44 @@ export interface SealedUpdates {
   readonly recipients?: readonly PublicKey[] | undefined;
 }
 
-/** Longest sealed body, in bytes. */
+/** Maximum length of the encrypted updates, in bytes. */
 const bodyBytesMax = 8192;
-/** Updates that one embargo holds back: the release, and the removal of its sealed content. */
+/** Maximum number of updates in one embargo: the release, and the removal of its sealed content. */
 const updatesMax = 4;
 
-/** How shares and what is dealt stand in messages and in the store. */
-export const shareValue = ({ mask, masked }: SealedShare): Value => [mask, masked];
+/** The encoding of an encrypted share in messages and in the store. */
+export const shareValue = ({ mask: ephemeralKey, masked: ciphertext }: SealedShare): Value => [
+  ephemeralKey,
+  ciphertext,
+];
 /** Reads {@link shareValue}. */
 export const shareShape: Shape<SealedShare> = (value, what) => {
-  const [mask, masked] = fields(2)(value, what);
+  const [ephemeralKey, ciphertext] = fields(2)(value, what);
   return {
-    mask: exactBytes(32)(mask, `${what}.mask`),
-    masked: exactBytes(32)(masked, `${what}.masked`),
+    mask: exactBytes(32)(ephemeralKey, `${what}.mask`),
+    masked: exactBytes(32)(ciphertext, `${what}.masked`),
   };
 };
 
-/** A whole dealing, with its proof. */
+/** The encoding of a PVSS dealing, with its proof. */
 export const dealtValue = ({ shares, proof }: Dealt): Value => [shares.map(shareValue), proof];
-/** Reads {@link dealtValue}. */
+/** Reads {@link pvssDealingValue}. */
 export const dealtShape: Shape<Dealt> = (value, what) => {
   const [shares, proof] = fields(2)(value, what);
-  const most = limits.committeeWritersMax;
-  const longest = dealtProofBytes({ keys: Array(most).fill(""), needs: most });
+  const writersMax = limits.committeeWritersMax;
+  const proofBytesMax = dealtProofBytes({ keys: Array(writersMax).fill(""), needs: writersMax });
   return {
-    shares: list(shareShape, most)(shares, `${what}.shares`),
-    proof: bytes(longest)(proof, `${what}.proof`),
+    shares: list(shareShape, writersMax)(shares, `${what}.shares`),
+    proof: bytes(proofBytesMax)(proof, `${what}.proof`),
   };
 };
 
 const sealedShape: Shape<SealedUpdates> = (value, what) => {
-  const [epoch, body, dealt, recipients] = fields(3, 1)(value, what);
+  const [epoch, body, dealing, recipients] = fields(3, 1)(value, what);
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     body: bytes(bodyBytesMax)(body, `${what}.body`),
-    dealt: dealtShape(dealt, `${what}.dealt`),
+    dealt: dealtShape(dealing, `${what}.dealt`),
     recipients: recipients === undefined ? undefined : recipientsShape(recipients, what),
   };
 };
@@ -112,7 +115,10 @@ export function readTerms(encoded: Uint8Array): Result<EmbargoTerms> {
   );
 }
 
-/** The writers of an epoch as holders of shares: f+1 of them open an embargo; two where none may lie, if two may be up. */
+/**
+ * The writers of an epoch as holders of an embargo key. The threshold is f+1. If f is 0, it is two, unless crashes may
+ * leave only one writer running.
+ */
 export function holdersOf(
   { faults: { n, f, c }, members }: Pick<EpochConfiguration, "faults" | "members">,
   recipients?: readonly PublicKey[],
@@ -123,33 +129,36 @@ export function holdersOf(
   };
 }
 
-/** Names what a key is shared for. Shares of one embargo are worth nothing in another one. */
+/** Returns the PVSS context of an embargo. It makes the shares of one embargo useless for another. */
 export function aboutSealed(
   { group, publisher, tree }: Pick<UpdateRecord, "group" | "publisher" | "tree">,
   { untilMs, epoch, body }: Pick<EmbargoTerms, "untilMs"> & Omit<SealedUpdates, "dealt">,
 ): Digest {
-  const whose = [fromHex(group), fromHex(publisher), tree];
-  return taggedDigest("embargo", encode([...whose, untilMs, epoch, body]));
+  const owner = [fromHex(group), fromHex(publisher), tree];
+  return taggedDigest("embargo", encode([...owner, untilMs, epoch, body]));
 }
 
-/** Combines bytes with what looks random to whoever lacks the key. The same again gives the bytes back. */
-function masked(key: Uint8Array, body: Uint8Array): Uint8Array {
+/** Encrypts or decrypts: XORs the bytes with the key stream of `key`. */
+function applyKeyStream(key: Uint8Array, body: Uint8Array): Uint8Array {
   const stream = keyStream(key, body.length);
   return body.map((byte, i) => byte ^ (stream[i] ?? 0));
 }
 
-/** The key of an embargo's content, from the key that is shared. */
+/** Derives the key that encrypts an embargo's files from the secret-shared key. */
 export function contentKeyOf(key: Uint8Array): Uint8Array {
   return sha512Half(key, utf8("content"));
 }
 
-/** An embargo whose content is being sealed. */
+/** The publisher's side of a new embargo. */
 export interface Sealing {
   /** 32 bytes that encrypt the content. */
   readonly contentKey: Uint8Array;
-  /** Returns the terms for the update that brings the sealed content. `updates` follow one another at the time. */
+  /**
+   * Returns the encoded terms for the update that uploads the sealed content. `updates` are released in order at its
+   * end.
+   */
   readonly terms: (
-    of: Pick<UpdateRecord, "group" | "publisher" | "tree"> & {
+    options: Pick<UpdateRecord, "group" | "publisher" | "tree"> & {
       readonly untilMs: number;
       readonly configuration: EpochConfiguration;
       /** The writers' embargo keys; `undefined` in protocol version 1. */
@@ -159,35 +168,35 @@ export interface Sealing {
   ) => Uint8Array;
 }
 
-/** Begins an embargo with a new key. */
+/** Generates the key of a new embargo. */
 export function newEmbargo(random: (count: number) => Uint8Array): Sealing {
   const { key, deal } = newSecret(random);
   return {
     contentKey: contentKeyOf(key),
-    terms: ({ configuration, recipients, untilMs, ...whose }, updates) => {
+    terms: ({ configuration, recipients, untilMs, ...owner }, updates) => {
       const { epoch } = configuration;
-      const body = masked(key, encode([...updates]));
-      const about = fromHex(aboutSealed(whose, { untilMs, epoch, body }));
-      const dealt = deal(holdersOf(configuration, recipients), about);
-      return encodeTerms({ untilMs, sealed: { epoch, body, dealt, recipients } });
+      const body = applyKeyStream(key, encode([...updates]));
+      const context = fromHex(aboutSealed(owner, { untilMs, epoch, body }));
+      const dealing = deal(holdersOf(configuration, recipients), context);
+      return encodeTerms({ untilMs, sealed: { epoch, body, dealt: dealing, recipients } });
     },
   };
 }
 
-/** Terms that only change the time at which an embargo ends. */
+/** Returns terms that only change the time at which an embargo ends. */
 export function newTime(untilMs: number): Uint8Array {
   return encodeTerms({ untilMs });
 }
 
-/** The identities of the updates in an embargo; none if there are none. */
+/** Decrypts an embargo and returns the ids of its updates; none if the plaintext is malformed. */
 export function openedUpdateIds(key: Uint8Array, body: Uint8Array): readonly Digest[] {
   const updates = openedUpdates(key, body);
   return updates.ok ? updates.value.flatMap((wire) => idOf(wire, "update") ?? []) : [];
 }
 
 /**
- * What stands in place of terms in an update that an embargo releases. Nobody else can have it ordered: whoever opens
- * the embargo first could have it refused before its time.
+ * Replaces the terms in an update that an embargo releases. Execution ignores a submitted update with this mark.
+ * Otherwise the first party to decrypt the embargo could submit the update early and get it refused.
  */
 export const releasedMark: Uint8Array = encode("released");
 
@@ -195,10 +204,14 @@ export function isReleased({ embargo }: Pick<UpdateRecord, "embargo">): boolean 
   return embargo !== undefined && equalBytes(embargo, releasedMark);
 }
 
-/** Opens the updates of an embargo. Fault: MALFORMED_EMBARGO, if the publisher sealed something else. */
+/** Decrypts the updates of an embargo. Fault: MALFORMED_EMBARGO, if the plaintext is not a list of updates. */
 export function openedUpdates(key: Uint8Array, body: Uint8Array): Result<readonly Uint8Array[]> {
-  const updates = read(masked(key, body), list(bytes(limits.messageBytesMax), updatesMax), "body");
+  const updates = read(
+    applyKeyStream(key, body),
+    list(bytes(limits.messageBytesMax), updatesMax),
+    "body",
+  );
   return updates.ok && updates.value.length > 0
     ? ok(updates.value)
-    : fail("MALFORMED_EMBARGO", "the publisher sealed something else than updates");
+    : fail("MALFORMED_EMBARGO", "the decrypted content of the embargo is not a list of updates");
 }

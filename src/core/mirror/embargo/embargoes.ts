@@ -43,35 +43,35 @@ import {
   type SignedWord,
 } from "./share-message.ts";
 
-/** What an embargo that has ended still releases, and the publishers who signed it. */
+/** The decrypted updates of an ended embargo, and the publishers that signed it. */
 export interface Released {
   readonly embargo: Digest;
   readonly updates: readonly Uint8Array[];
   readonly approvedBy: Seal["approvedBy"];
 }
 
-/** Work of checking one share, in the units of `Steps`. */
+/** Work of verifying one share, in the units of `Steps`. */
 const shareWork = 50;
 
 /** Finds the embargo on a sealed tree. */
-function embargoOn(
+function findEmbargo(
   { embargoes }: Pick<MirrorState, "embargoes">,
   tree: string,
 ): readonly [Digest, Embargo] | undefined {
   return [...embargoes].find(([, embargo]) => embargo.tree === tree);
 }
 
-const isClosed = ({ phase }: Embargo): boolean => phase === "sealed" || phase === "due";
+const isEncrypted = ({ phase }: Embargo): boolean => phase === "sealed" || phase === "due";
 
-/** The terms of an update; `undefined` if it has none that can be read. */
+/** Returns the embargo terms of an update; `undefined` if it has none or they are malformed. */
 export function termsOf({ embargo }: UpdateRecord): EmbargoTerms | undefined {
   const terms = embargo && readTerms(embargo);
   return terms?.ok === true ? terms.value : undefined;
 }
 
 /**
- * Why an update may not begin or change an embargo. `undefined`: it may, if its shares are right. Writers ask before they
- * order it, and all hosts before they publish it.
+ * Returns the reason why an update may not create or reschedule an embargo, or `undefined`. It does not verify the
+ * shares. Writers check this before they order the update, and all hosts check it before they publish it.
  */
 export function embargoRefusal(
   record: UpdateRecord,
@@ -81,11 +81,11 @@ export function embargoRefusal(
   if (record.embargo === undefined) return undefined;
   const terms = termsOf(record);
   const isSealedTree = unsealedTreeName(record.tree) !== record.tree;
-  if (terms === undefined || !isSealedTree || !areValid(terms, state)) return "malformed";
-  const present = embargoOn(state, record.tree)?.[1];
-  if (terms.sealed === undefined) return present && isClosed(present) ? undefined : "refused";
-  if (present !== undefined) return "refused";
-  // The writers changed meanwhile, and the present ones have no shares.
+  if (terms === undefined || !isSealedTree || !areTermsValid(terms, state)) return "malformed";
+  const existing = findEmbargo(state, record.tree)?.[1];
+  if (terms.sealed === undefined) return existing && isEncrypted(existing) ? undefined : "refused";
+  if (existing !== undefined) return "refused";
+  // The epoch has changed since the shares were dealt, so the current writers have none.
   if (terms.sealed.epoch !== configuration.epoch) return "expired";
   const { recipients } = terms.sealed;
   const registry = { shareKeys: state.shareKeys, configuration };
@@ -93,26 +93,26 @@ export function embargoRefusal(
   return isFull(record.publisher, state) ? "busy" : undefined;
 }
 
-function areValid({ untilMs, sealed }: EmbargoTerms, at: RuleContext): boolean {
-  // Released hosts cannot decode terms with recipients.
-  const isKnown = sealed?.recipients === undefined || hasRule("shareKeys", at);
-  return isKnown && untilMs <= at.tsMs + limits.embargoMs;
+function areTermsValid({ untilMs, sealed }: EmbargoTerms, context: RuleContext): boolean {
+  // Hosts of protocol version 1 cannot decode terms with recipients.
+  const isKnown = sealed?.recipients === undefined || hasRule("shareKeys", context);
+  return isKnown && untilMs <= context.tsMs + limits.embargoMs;
 }
 
-function isFull(by: PublicKey, { embargoes }: Pick<MirrorState, "embargoes">): boolean {
-  const own = [...embargoes.values()].filter(({ publisher }) => publisher === by);
+function isFull(publisherKey: PublicKey, { embargoes }: Pick<MirrorState, "embargoes">): boolean {
+  const own = [...embargoes.values()].filter(({ publisher }) => publisher === publisherKey);
   return embargoes.size >= limits.embargoesMax || own.length >= limits.embargoesPerPublisherMax;
 }
 
-/** Whether the writers get shares of the key that an update brings, if it brings one. */
-function areSharesRight(
+/** Verifies the PVSS dealing of an update, if it has one. */
+function isDealingValid(
   record: UpdateRecord,
   { configuration }: Pick<MirrorConfig, "configuration">,
 ): boolean {
   const { untilMs = 0, sealed } = termsOf(record) ?? {};
   if (sealed === undefined) return true;
-  const about = fromHex(aboutSealed(record, { untilMs, ...sealed }));
-  return isDealt(sealed.dealt, holdersOf(configuration, sealed.recipients), about);
+  const context = fromHex(aboutSealed(record, { untilMs, ...sealed }));
+  return isDealt(sealed.dealt, holdersOf(configuration, sealed.recipients), context);
 }
 
 /** What an update changes, and the root of its tree before and after. */
@@ -122,7 +122,9 @@ interface Edit {
   readonly after: Digest | undefined;
 }
 
-/** Whether an update may edit its tree so. A sealed tree comes as a whole, and is only deleted afterwards. */
+/**
+ * Whether an update may make this edit. A sealed tree is created in one update, and afterwards allows only deletions.
+ */
 export function isEditAllowed(record: UpdateRecord, { changes, before, after }: Edit): boolean {
   if (unsealedTreeName(record.tree) === record.tree) return true;
   const terms = termsOf(record);
@@ -130,7 +132,10 @@ export function isEditAllowed(record: UpdateRecord, { changes, before, after }: 
   return terms.sealed === undefined ? before === after : before === undefined;
 }
 
-/** Executes what concerns embargoes, on the ledger of one batch. */
+/**
+ * The life cycle of embargoes, on the ledger of one batch: creation, resharing of the key to each new committee, and
+ * decryption once the embargo has ended and a threshold of shares is revealed.
+ */
 export class Embargoes {
   readonly #ledger: Ledger;
   readonly #config: MirrorConfig;
@@ -149,46 +154,51 @@ export class Embargoes {
     this.#ledger.events.push({ type: "embargo" });
   }
 
-  #keep(id: Digest, seal: Seal | undefined): void {
+  #setSeal(id: Digest, seal: Seal | undefined): void {
     this.#ledger.writes.set(stateKeys.seal(id), seal && encodeSeal(seal));
   }
 
-  #sealOf(id: Digest): Seal {
+  #readSeal(id: Digest): Seal {
     const stored = this.#ledger.get(stateKeys.seal(id));
     assert(stored !== undefined, "every embargo has a seal");
     return decodeSeal(stored);
   }
 
-  /** Why an update may not be published with its embargo. */
+  /** Returns the reason why an update's embargo terms prevent its publication, or `undefined`. */
   *refusal({ record }: SignedUpdate): Steps<OutcomeCode | undefined> {
     if (record.embargo === undefined || isReleased(record)) return undefined;
     yield shareWork * this.#config.configuration.members.length;
     const refusal = embargoRefusal(record, this.#ledger.state, this.#config);
-    return refusal ?? (areSharesRight(record, this.#config) ? undefined : "malformed");
+    return refusal ?? (isDealingValid(record, this.#config) ? undefined : "malformed");
   }
 
-  /** What embargoes have released, and what is not finished yet. It needs no room, and waits for as long as it must. */
+  /** The released updates that have not finished. They take no pending capacity, and they never expire. */
   get released(): ReadonlySet<Digest> {
     const { embargoes } = this.#ledger.state;
-    return new Set([...embargoes.values()].flatMap(({ awaited }) => awaited ?? []));
+    return new Set(
+      [...embargoes.values()].flatMap(({ awaited: releasedUpdate }) => releasedUpdate ?? []),
+    );
   }
 
   /**
-   * Begins the embargo that a published update brings, or changes its time. Forgets that on a tree that is gone, and
-   * returns the update that it released last.
+   * Creates or reschedules the embargo of a published update. If the update removed the sealed tree, deletes the
+   * embargo and returns the update that it released last.
    */
   published(
     { id, record }: SignedUpdate,
-    { approvedBy, isThere }: { readonly approvedBy: Iterable<PublicKey>; isThere: boolean },
+    {
+      approvedBy,
+      isThere: treeExists,
+    }: { readonly approvedBy: Iterable<PublicKey>; isThere: boolean },
   ): Digest | undefined {
-    const present = embargoOn(this.#ledger.state, record.tree);
-    if (present !== undefined && !isThere) {
-      this.#keep(present[0], undefined);
-      this.#set(present[0], undefined);
-      return present[1].awaited;
+    const existing = findEmbargo(this.#ledger.state, record.tree);
+    if (existing !== undefined && !treeExists) {
+      this.#setSeal(existing[0], undefined);
+      this.#set(existing[0], undefined);
+      return existing[1].awaited;
     }
     const terms = termsOf(record);
-    if (terms !== undefined && isThere) this.#begin({ id, record }, terms, approvedBy);
+    if (terms !== undefined && treeExists) this.#begin({ id, record }, terms, approvedBy);
     return undefined;
   }
 
@@ -198,124 +208,149 @@ export class Embargoes {
     approvedBy: Iterable<PublicKey>,
   ): void {
     const { tree, publisher, changes } = record;
-    const present = embargoOn(this.#ledger.state, tree);
-    if (present !== undefined) return this.#set(present[0], { ...present[1], untilMs });
+    const existing = findEmbargo(this.#ledger.state, tree);
+    if (existing !== undefined) return this.#set(existing[0], { ...existing[1], untilMs });
     if (sealed === undefined) return;
-    const { epoch, body, dealt, recipients } = sealed;
-    this.#keep(id, {
-      ...{ body, changes: changes.digest },
-      ...{ approvedBy: [...approvedBy], holders: holdersOf(this.#config.configuration) },
-      ...{ shares: dealt.shares, liars: new Set(), shown: new Map(), to: 0, dealt: new Map() },
+    const { epoch, body, dealt: dealing, recipients } = sealed;
+    this.#setSeal(id, {
+      body,
+      changes: changes.digest,
+      approvedBy: [...approvedBy],
+      holders: holdersOf(this.#config.configuration),
+      shares: dealing.shares,
+      liars: new Set(),
+      shown: new Map(),
+      to: 0,
+      dealt: new Map(),
       recipients,
       key: undefined,
     });
-    const about = aboutSealed(record, { untilMs, ...sealed });
-    const shares = { epoch, about, awaited: undefined };
+    const context = aboutSealed(record, { untilMs, ...sealed });
+    const shares = { epoch, about: context, awaited: undefined };
     this.#set(id, { tree, publisher, untilMs, phase: "sealed", ...shares });
   }
 
   /**
-   * Ends the embargoes whose time has come: from now on writers show their shares. While the publisher has no right to the
-   * tree, its release stays closed.
+   * Marks the embargoes whose time has come as `due`, so that the writers reveal their shares. An embargo stays sealed
+   * while its publisher has no permission for the tree.
    */
   end(): void {
     const { embargoes, tsMs, policy } = this.#ledger.state;
     for (const [id, embargo] of embargoes) {
-      const isTime = embargo.phase === "sealed" && embargo.untilMs <= tsMs;
-      if (isTime && mayWrite(policy, embargo, tsMs)) this.#set(id, { ...embargo, phase: "due" });
+      const hasEnded = embargo.phase === "sealed" && embargo.untilMs <= tsMs;
+      if (hasEnded && mayWrite(policy, embargo, tsMs)) this.#set(id, { ...embargo, phase: "due" });
     }
   }
 
-  /** Takes what a holder says about its share. */
+  /** Executes a message in which a holder reveals or reshares its share. */
   *onShare({ bytes, author }: OrderedMessage): Steps<void> {
-    const read = readShareWord(bytes);
+    const decoded = readShareWord(bytes);
     const { configuration, verifier, group } = this.#config;
     const get = (key: string): Uint8Array | undefined => this.#ledger.get(key);
-    const at = { state: this.#ledger.state, get, configuration, verifier, group };
-    const found = read.ok ? pendingShare(read.value, at) : read;
-    if (!found.ok) return this.#ledger.ignore(found.error.code, author);
-    const { word, by, id, embargo, seal } = found.value;
-    yield shareWork * (word.says.kind === "shown" ? 1 : configuration.members.length);
-    if (!isWordTrue(word, { by, to: configuration })) {
-      this.#keep(id, { ...seal, liars: new Set([...seal.liars, word.number]) });
-      // Its word is the evidence, which the writers order.
-      return void this.#ledger.events.push({ type: "false-share", word });
+    const context = { state: this.#ledger.state, get, configuration, verifier, group };
+    const checked = decoded.ok ? pendingShare(decoded.value, context) : decoded;
+    if (!checked.ok) return this.#ledger.ignore(checked.error.code, author);
+    const { word: message, by: holderKey, id, embargo, seal } = checked.value;
+    yield shareWork * (message.says.kind === "shown" ? 1 : configuration.members.length);
+    if (!isWordTrue(message, { by: holderKey, to: configuration })) {
+      this.#setSeal(id, { ...seal, liars: new Set([...seal.liars, message.number]) });
+      // The signed message is the evidence, which the writers then order.
+      return void this.#ledger.events.push({ type: "false-share", word: message });
     }
-    if (word.says.kind === "dealt") return this.#deal(found.value, word.says.shares);
-    const shown = new Map([...seal.shown, [word.number, word.says.value]]);
-    if (shown.size < seal.holders.needs) return this.#keep(id, { ...seal, shown });
-    this.#open([id, embargo], { ...seal, shown });
+    if (message.says.kind === "dealt") return this.#onResharing(checked.value, message.says.shares);
+    const revealed = new Map([...seal.shown, [message.number, message.says.value]]);
+    if (revealed.size < seal.holders.needs) return this.#setSeal(id, { ...seal, shown: revealed });
+    this.#decrypt([id, embargo], { ...seal, shown: revealed });
   }
 
-  /** Takes shares for the writers of this epoch. Once enough holders dealt theirs, these writers hold the key. */
-  #deal({ word, id, embargo, seal }: PendingShare, shares: Seal["shares"]): void {
+  /**
+   * Records one resharing to this epoch's writers. With a threshold of resharings, these writers become the holders.
+   */
+  #onResharing(
+    { word: message, id, embargo, seal }: CheckedShareMessage,
+    shares: Seal["shares"],
+  ): void {
     const { configuration } = this.#config;
     const { epoch } = configuration;
-    const recipients = word.keys?.recipients;
-    const dealt = new Map([...resharedIn(seal, epoch, recipients), [word.number, shares]]);
-    if (dealt.size < seal.holders.needs)
-      return this.#keep(id, { ...seal, to: epoch, dealt, nextRecipients: recipients });
-    const now = { shares: joinDealt(dealt), holders: holdersOf(configuration), recipients };
-    const none = { liars: new Set<number>(), shown: new Map(), to: 0, dealt: new Map() };
-    this.#keep(id, { ...seal, ...none, ...now, nextRecipients: undefined });
+    const recipients = message.keys?.recipients;
+    const resharings = new Map([...resharedIn(seal, epoch, recipients), [message.number, shares]]);
+    if (resharings.size < seal.holders.needs)
+      return this.#setSeal(id, {
+        ...seal,
+        to: epoch,
+        dealt: resharings,
+        nextRecipients: recipients,
+      });
+    const reshared = {
+      shares: joinDealt(resharings),
+      holders: holdersOf(configuration),
+      recipients,
+    };
+    const cleared = { liars: new Set<number>(), shown: new Map(), to: 0, dealt: new Map() };
+    this.#setSeal(id, { ...seal, ...cleared, ...reshared, nextRecipients: undefined });
     this.#set(id, { ...embargo, epoch });
   }
 
-  #open([id, embargo]: readonly [Digest, Embargo], seal: Seal): void {
+  /** Reconstructs the key from the revealed shares, and decrypts the embargo. */
+  #decrypt([id, embargo]: readonly [Digest, Embargo], seal: Seal): void {
     const key = keyFrom(new Map([...seal.shown].slice(0, seal.holders.needs)));
-    this.#keep(id, { ...seal, key });
-    if (!openedUpdates(key, seal.body).ok) return this.#blame([id, embargo], seal);
+    this.#setSeal(id, { ...seal, key });
+    if (!openedUpdates(key, seal.body).ok) return this.#markVoid([id, embargo], seal);
     this.#set(id, { ...embargo, phase: "open" });
     const updates = openedUpdateIds(key, seal.body);
     const content = { tree: embargo.tree, trees: this.#ledger.state.trees, updates };
     this.#ledger.events.push({ type: "unsealed", ...content, key: contentKeyOf(key) });
   }
 
-  /** Records that a publisher sealed something else than updates. Nothing of it is published. */
-  #blame([id, embargo]: readonly [Digest, Embargo], { changes }: Seal): void {
+  /** Logs that the decrypted data is not a valid release. Nothing more of it is published. */
+  #markVoid([id, embargo]: readonly [Digest, Embargo], { changes }: Seal): void {
     const { tree, publisher } = embargo;
     this.#set(id, { ...embargo, phase: "void" });
-    const nothing = { height: Height(0), conflicts: [], source: "" };
-    const about = { id, publisher, tree, changes, outcome: "malformed" } as const;
-    this.#ledger.append({ kind: "update", ...about, ...nothing });
+    const noEffect = { height: Height(0), conflicts: [], source: "" };
+    const leaf = { id, publisher, tree, changes, outcome: "malformed" } as const;
+    this.#ledger.append({ kind: "update", ...leaf, ...noEffect });
   }
 
-  /** Declares an embargo void because of what it released. */
+  /** Voids an embargo because it contains an update that it may not release. */
   spoiled(id: Digest): void {
     const embargo = this.#ledger.state.embargoes.get(id);
-    if (embargo !== undefined) this.#blame([id, embargo], this.#sealOf(id));
+    if (embargo !== undefined) this.#markVoid([id, embargo], this.#readSeal(id));
   }
 
-  /** Remembers the update that was released last; `undefined` if all are. */
-  release(id: Digest, awaited: Digest | undefined): void {
+  /** Records the most recently released update; `undefined` once all have finished. */
+  release(id: Digest, releasedUpdate: Digest | undefined): void {
     const embargo = this.#ledger.state.embargoes.get(id);
     assert(embargo?.phase === "open", "only an open embargo releases updates");
-    this.#set(id, { ...embargo, awaited, phase: awaited === undefined ? "over" : "open" });
+    this.#set(id, {
+      ...embargo,
+      awaited: releasedUpdate,
+      phase: releasedUpdate === undefined ? "over" : "open",
+    });
   }
 
-  /** The embargoes that release something now, because what they released before is no longer pending. */
+  /** Yields the decrypted embargoes that can release an update now, because their previous one is no longer pending. */
   *open(isPending: (update: Digest) => boolean): Generator<Released> {
-    for (const [embargo, { phase, awaited }] of this.#ledger.state.embargoes) {
-      if (phase !== "open" || (awaited !== undefined && isPending(awaited))) continue;
-      const { key, body, approvedBy } = this.#sealOf(embargo);
+    for (const [embargo, { phase, awaited: releasedUpdate }] of this.#ledger.state.embargoes) {
+      if (phase !== "open" || (releasedUpdate !== undefined && isPending(releasedUpdate))) continue;
+      const { key, body, approvedBy } = this.#readSeal(embargo);
       const updates = key === undefined ? undefined : openedUpdates(key, body);
       if (updates?.ok === true) yield { embargo, updates: updates.value, approvedBy };
     }
   }
 }
 
-/** The reshared shares for these writers. Shares can be combined only if they are encrypted to the same keys. */
+/** The resharings to an epoch so far. Resharings can be combined only if they are encrypted to the same keys. */
 export function resharedIn(
-  { to, dealt, nextRecipients }: Seal,
+  { to: nextEpoch, dealt: resharings, nextRecipients }: Seal,
   epoch: number,
   recipients: readonly PublicKey[] | undefined,
 ): Seal["dealt"] {
   const isSame = recipients === undefined || areSameRecipients(recipients, nextRecipients);
-  return to === epoch && isSame ? dealt : new Map();
+  return nextEpoch === epoch && isSame ? resharings : new Map();
 }
 
-/** What a word about a share concerns, and the key that signed it. */
-interface PendingShare {
+/** A share message with its embargo and the block key that signed it. */
+interface CheckedShareMessage {
   readonly word: SignedWord;
   readonly by: PublicKey;
   readonly id: Digest;
@@ -323,71 +358,76 @@ interface PendingShare {
   readonly seal: Seal;
 }
 
-/** Finds what a word is about, and refuses it cheaply if it changes nothing, or if its holder did not sign it. */
+/**
+ * Finds the embargo of a share message and checks its signature. It rejects useless messages before the costly proof is
+ * verified.
+ */
 export function pendingShare(
-  word: SignedWord,
-  at: {
-    readonly state: Around["state"];
+  message: SignedWord,
+  context: {
+    readonly state: ShareMessageContext["state"];
     readonly get: MirrorView["get"];
   } & Pick<MirrorConfig, "configuration" | "verifier" | "group">,
-): Result<PendingShare> {
-  const { state, get, configuration, verifier, group } = at;
-  const found = [...state.embargoes].find(([, { about }]) => about === word.about);
+): Result<CheckedShareMessage> {
+  const { state, get, configuration, verifier, group } = context;
+  const found = [...state.embargoes].find(([, { about: context }]) => context === message.about);
   const stored = found && get(stateKeys.seal(found[0]));
   if (found === undefined || stored === undefined)
-    return fail("NOT_PENDING", "the share is of no embargo that waits");
+    return fail("NOT_PENDING", "the share does not belong to a pending embargo");
   const [id, embargo] = found;
   const seal = decodeSeal(stored);
-  const why = uselessness(word, { embargo, seal, configuration, state });
-  if (why !== undefined) return fail(why, "the word about a share changes nothing");
-  const by = seal.holders.keys[word.number - 1];
-  assert(by !== undefined, "every share has a holder");
-  if (!isWordSigned(word, { by, verifier, group }))
-    return fail("BAD_SIGNATURE", "the word about a share is not signed by its holder");
-  return ok({ word, by, id, embargo, seal });
+  const code = rejectionCode(message, { embargo, seal, configuration, state });
+  if (code !== undefined)
+    return fail(code, "the share message is a duplicate, or does not fit the state of the embargo");
+  const holderKey = seal.holders.keys[message.number - 1];
+  assert(holderKey !== undefined, "every share has a holder");
+  if (!isWordSigned(message, { by: holderKey, verifier, group }))
+    return fail("BAD_SIGNATURE", "the share message is not signed by the holder of the share");
+  return ok({ word: message, by: holderKey, id, embargo, seal });
 }
 
-/** What a word is compared with. */
-interface Around extends Pick<PendingShare, "embargo" | "seal"> {
+/** The state against which a share message is checked. */
+interface ShareMessageContext extends Pick<CheckedShareMessage, "embargo" | "seal"> {
   readonly configuration: EpochConfiguration;
   readonly state: Pick<MirrorState, "embargoes" | "protocol" | "shareKeys">;
 }
 
-/** Why a word about a share changes nothing. */
-function uselessness(word: SignedWord, around: Around): string | undefined {
-  const { epoch, number, says, keys } = word;
-  const { embargo, seal, state } = around;
-  // Released hosts cannot decode it.
+/** Returns an error code if a share message would have no effect. */
+function rejectionCode(message: SignedWord, context: ShareMessageContext): string | undefined {
+  const { epoch, number: index, says: body, keys } = message;
+  const { embargo, seal, state } = context;
+  // Hosts of protocol version 1 cannot decode it.
   if (keys !== undefined && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
-  if (epoch !== embargo.epoch || !isOwnShare(word, seal)) return "OTHER_SHARE";
-  if (seal.liars.has(number)) return "KNOWN_LIAR";
-  if (!isClosed(embargo)) return "NOT_PENDING";
-  if (says.kind === "shown" && embargo.phase !== "due") return "TOO_EARLY";
-  if (says.kind === "shown") return seal.shown.has(number) ? "KNOWN_SHARE" : undefined;
-  return uselessDeal(word, says, around);
+  if (epoch !== embargo.epoch || !isOwnShare(message, seal)) return "OTHER_SHARE";
+  if (seal.liars.has(index)) return "KNOWN_LIAR";
+  if (!isEncrypted(embargo)) return "NOT_PENDING";
+  if (body.kind === "shown" && embargo.phase !== "due") return "TOO_EARLY";
+  if (body.kind === "shown") return seal.shown.has(index) ? "KNOWN_SHARE" : undefined;
+  return resharingRejectionCode(message, body, context);
 }
 
 /** Whether a message names its sender's share, and the key to which that is encrypted. */
 function isOwnShare(
-  { number, share, keys }: SignedWord,
+  { number: index, share, keys }: SignedWord,
   { shares, holders, recipients }: Seal,
 ): boolean {
-  const own = shares[number - 1];
-  const key = (recipients ?? holders.keys)[number - 1];
-  const named = keys?.own ?? holders.keys[number - 1];
-  return own !== undefined && isSameShare(own, share) && named === key;
+  const own = shares[index - 1];
+  const key = (recipients ?? holders.keys)[index - 1];
+  const claimedKey = keys?.own ?? holders.keys[index - 1];
+  return own !== undefined && isSameShare(own, share) && claimedKey === key;
 }
 
-function uselessDeal(
-  { number, keys }: SignedWord,
-  to: { readonly epoch: number; readonly configuration: Digest },
-  { embargo, seal, configuration, state }: Around,
+function resharingRejectionCode(
+  { number: index, keys }: SignedWord,
+  target: { readonly epoch: number; readonly configuration: Digest },
+  { embargo, seal, configuration, state }: ShareMessageContext,
 ): string | undefined {
   const { epoch } = configuration;
-  const isMeant = to.epoch === epoch && to.configuration === configurationDigest(configuration);
-  if (!isMeant || epoch <= embargo.epoch) return "OTHER_EPOCH";
+  const isForThisCommittee =
+    target.epoch === epoch && target.configuration === configurationDigest(configuration);
+  if (!isForThisCommittee || epoch <= embargo.epoch) return "OTHER_EPOCH";
   const announced = recipientsIn({ shareKeys: state.shareKeys, configuration }, "embargo");
   if (hasRule("shareKeys", state) && !areSameRecipients(keys?.recipients, announced))
     return "OTHER_SHARE";
-  return resharedIn(seal, epoch, announced).has(number) ? "KNOWN_SHARE" : undefined;
+  return resharedIn(seal, epoch, announced).has(index) ? "KNOWN_SHARE" : undefined;
 }

@@ -35,23 +35,23 @@ import {
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
 import { dealtShape, dealtValue, holdersOf, shareShape, shareValue } from "./embargo-terms.ts";
 
-/** What a writer of an epoch says about its share in the key of an embargo. */
+/** A message in which a writer reveals or reshares its PVSS share of an embargo key. */
 export interface ShareWord {
-  /** Digest that the shares are about. */
+  /** The PVSS context, which identifies the embargo. */
   readonly about: Digest;
-  /** The epoch in whose committee the holder has its share, and its number there, from 1 on. */
+  /** The epoch in which the holder received its share, and its index in that committee, from 1. */
   readonly epoch: number;
   readonly number: number;
   readonly share: SealedShare;
   readonly says:
     | ({ readonly kind: "shown" } & Shown)
-    /** Deals the share to the writers of a later epoch, whose configuration it names. */
+    /** Reshares the share to the writers of a later epoch, identified by the digest of its configuration. */
     | ({ readonly kind: "dealt"; readonly epoch: number; readonly configuration: Digest } & Dealt);
   /** Absent if only block keys are involved, as in protocol version 1. */
   readonly keys?: EncryptionKeys;
 }
 
-/** The keys that the proof in a message is about. The message names them so that it can be judged without the state. */
+/** The keys to which a message's proof refers. The message includes them so that it can be judged without the state. */
 interface EncryptionKeys {
   /** The key to which the sender's share is encrypted. */
   readonly own: PublicKey;
@@ -59,44 +59,54 @@ interface EncryptionKeys {
   readonly recipients: readonly PublicKey[];
 }
 
-/** A word with the signature of the holder's block key. */
+/** A share message, signed with the holder's block key. */
 export interface SignedWord extends ShareWord {
   readonly signature: Uint8Array;
 }
 
-function bodyOf({ about, epoch, number, share, says, keys }: ShareWord): Value {
-  const said =
-    says.kind === "shown"
-      ? [0, says.value, says.proof]
-      : [1, [says.epoch, fromHex(says.configuration)], dealtValue(says)];
-  const named = keys === undefined ? [] : [[fromHex(keys.own), keys.recipients.map(fromHex)]];
-  return [fromHex(about), epoch, number, shareValue(share), said, ...named];
+function messageValue({
+  about: context,
+  epoch,
+  number: index,
+  share,
+  says: body,
+  keys,
+}: ShareWord): Value {
+  const bodyValue =
+    body.kind === "shown"
+      ? [0, body.value, body.proof]
+      : [1, [body.epoch, fromHex(body.configuration)], dealtValue(body)];
+  const keyValues = keys === undefined ? [] : [[fromHex(keys.own), keys.recipients.map(fromHex)]];
+  return [fromHex(context), epoch, index, shareValue(share), bodyValue, ...keyValues];
 }
 
-/** What the shares for a later epoch are about. */
-function aboutNext(about: Digest, configuration: Digest): Uint8Array {
-  return fromHex(taggedDigest("embargo", encode([fromHex(about), fromHex(configuration)])));
+/** The PVSS context of a resharing to the committee with this configuration. */
+function resharingContext(context: Digest, configuration: Digest): Uint8Array {
+  return fromHex(taggedDigest("embargo", encode([fromHex(context), fromHex(configuration)])));
 }
 
-/** The bytes to sign: a word counts in one network only. */
-function signedBytes(word: ShareWord, group: Digest): Uint8Array {
-  return signingBytes("share", taggedDigest("share", encode([fromHex(group), bodyOf(word)])));
+/** The bytes to sign. They include the group, so a message is valid in one network only. */
+function signedBytes(message: ShareWord, group: Digest): Uint8Array {
+  return signingBytes(
+    "share",
+    taggedDigest("share", encode([fromHex(group), messageValue(message)])),
+  );
 }
 
-/** Signs a word for a network, whether it is true or not. */
-export function signWord(word: ShareWord, signer: Signer, group: Digest): Uint8Array {
-  return encodeWord({ ...word, signature: signer.sign(signedBytes(word, group)) });
+/** Signs and encodes a message for a network. It does not verify the message's proof. */
+export function signWord(message: ShareWord, signer: Signer, group: Digest): Uint8Array {
+  return encodeWord({ ...message, signature: signer.sign(signedBytes(message, group)) });
 }
 
-/** The bytes that {@link readShareWord} reads. */
-export function encodeWord({ signature, ...word }: SignedWord): Uint8Array {
-  return encode([bodyOf(word), signature]);
+/** The bytes that {@link readShareMessage} reads. */
+export function encodeWord({ signature, ...message }: SignedWord): Uint8Array {
+  return encode([messageValue(message), signature]);
 }
 
 type Random = (count: number) => Uint8Array;
 
-/** A holder's share, and the network for which it speaks. */
-interface Own extends Pick<ShareWord, "about" | "epoch" | "number" | "share"> {
+/** A holder's encrypted share, and the network that it belongs to. */
+interface OwnShare extends Pick<ShareWord, "about" | "epoch" | "number" | "share"> {
   readonly group: Digest;
   /** Whether the share is encrypted to the holder's embargo key. Otherwise it is encrypted to its block key. */
   readonly hasShareKey?: boolean;
@@ -104,42 +114,42 @@ interface Own extends Pick<ShareWord, "about" | "epoch" | "number" | "share"> {
 
 type BlockKey = HolderKey & { readonly signer: Signer };
 
-/** Opens a share. The holder must not do so before the embargo has ended by the order's time. */
+/** Returns the signed message that reveals a share. Call it only once the embargo has ended in order time. */
 export function signShown(
-  { group, hasShareKey, ...own }: Own,
+  { group, hasShareKey, ...own }: OwnShare,
   block: BlockKey,
   random: Random,
 ): Uint8Array {
   const key = hasShareKey ? deriveShareKey(block, "embargo") : block;
-  const shown = showShare({ about: fromHex(own.about), share: own.share }, key, random);
+  const decryption = showShare({ about: fromHex(own.about), share: own.share }, key, random);
   const keys = hasShareKey ? { keys: { own: key.publicKey, recipients: [] } } : {};
-  return signWord({ ...own, says: { kind: "shown", ...shown }, ...keys }, block.signer, group);
+  return signWord({ ...own, says: { kind: "shown", ...decryption }, ...keys }, block.signer, group);
 }
 
 /** The committee to which a share is reshared. */
-interface Successors {
+interface ResharingTarget {
   readonly to: EpochConfiguration;
   /** Their embargo keys; `undefined` in protocol version 1. */
   readonly recipients?: readonly PublicKey[] | undefined;
   readonly random: Random;
 }
 
-/** Deals a share to the writers of a later epoch. */
+/** Returns the signed message that reshares a share to the writers of a later epoch. */
 export function signDealt(
-  { group, hasShareKey, ...own }: Own,
+  { group, hasShareKey, ...own }: OwnShare,
   block: BlockKey,
-  { to: configuration, recipients, random }: Successors,
+  { to: configuration, recipients, random }: ResharingTarget,
 ): Uint8Array {
   const key = hasShareKey ? deriveShareKey(block, "embargo") : block;
   const to = { epoch: configuration.epoch, configuration: configurationDigest(configuration) };
-  const held = { about: aboutNext(own.about, to.configuration), share: own.share };
-  const dealt = dealShare(held, key, { holders: holdersOf(configuration, recipients), random });
+  const held = { about: resharingContext(own.about, to.configuration), share: own.share };
+  const resharing = dealShare(held, key, { holders: holdersOf(configuration, recipients), random });
   const keys = recipients === undefined ? {} : { keys: { own: key.publicKey, recipients } };
-  const says = { kind: "dealt", ...to, ...dealt } as const;
-  return signWord({ ...own, says, ...keys }, block.signer, group);
+  const body = { kind: "dealt", ...to, ...resharing } as const;
+  return signWord({ ...own, says: body, ...keys }, block.signer, group);
 }
 
-const saysShape: Shape<ShareWord["says"]> = (value, what) => {
+const bodyShape: Shape<ShareWord["says"]> = (value, what) => {
   const [kind, first, second] = fields(3)(value, what);
   if (kind === 0)
     return {
@@ -165,48 +175,53 @@ const keysShape: Shape<EncryptionKeys> = (value, what) => {
   };
 };
 
-const wordShape: Shape<ShareWord> = (value, what) => {
-  const [about, epoch, number, share, says, keys] = fields(5, 1)(value, what);
+const messageShape: Shape<ShareWord> = (value, what) => {
+  const [context, epoch, index, share, body, keys] = fields(5, 1)(value, what);
   return {
-    about: digest(about, `${what}.about`),
+    about: digest(context, `${what}.about`),
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-    number: natural(limits.committeeWritersMax)(number, `${what}.number`),
+    number: natural(limits.committeeWritersMax)(index, `${what}.number`),
     share: shareShape(share, `${what}.share`),
-    says: saysShape(says, `${what}.says`),
+    says: bodyShape(body, `${what}.says`),
     ...(keys === undefined ? {} : { keys: keysShape(keys, `${what}.keys`) }),
   };
 };
 
-/** Reads a word without verifying anything. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes a share message without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
 export function readShareWord(wire: Uint8Array): Result<SignedWord> {
   return read(
     wire,
     (value, what) => {
-      const [word, signature] = fields(2)(value, what);
-      return { ...wordShape(word, what), signature: exactBytes(64)(signature, what) };
+      const [message, signature] = fields(2)(value, what);
+      return { ...messageShape(message, what), signature: exactBytes(64)(signature, what) };
     },
     "share",
   );
 }
 
-/** Whether the holder signed the word. */
+/** Verifies the holder's signature on a message. */
 export function isWordSigned(
-  { signature, ...word }: SignedWord,
-  of: { readonly by: Signer["publicKey"]; readonly verifier: Verifier; readonly group: Digest },
+  { signature, ...message }: SignedWord,
+  options: {
+    readonly by: Signer["publicKey"];
+    readonly verifier: Verifier;
+    readonly group: Digest;
+  },
 ): boolean {
-  return of.verifier.verify(of.by, signedBytes(word, of.group), signature);
+  return options.verifier.verify(options.by, signedBytes(message, options.group), signature);
 }
 
-/** Whether the holder did what it says. `to` are the writers of the epoch to which it deals its share. */
+/** Verifies the proof of correct decryption or resharing. `to` is the committee that receives a resharing. */
 export function isWordTrue(
-  { about, share, says, keys }: ShareWord,
+  { about: context, share, says: body, keys }: ShareWord,
   { by: blockKey, to }: { readonly by: PublicKey; readonly to: EpochConfiguration },
 ): boolean {
-  const by = keys?.own ?? blockKey;
-  if (says.kind === "shown") return isShown(says, { about: fromHex(about), share, by });
-  const held = { about: aboutNext(about, says.configuration), share, by };
+  const holderKey = keys?.own ?? blockKey;
+  if (body.kind === "shown")
+    return isShown(body, { about: fromHex(context), share, by: holderKey });
+  const held = { about: resharingContext(context, body.configuration), share, by: holderKey };
   const holders = holdersOf(to, keys?.recipients);
-  return holders.keys.length === to.members.length && isShareDealt(says, held, holders);
+  return holders.keys.length === to.members.length && isShareDealt(body, held, holders);
 }
 
 export const isSameShare = (a: SealedShare, b: SealedShare): boolean =>

@@ -37,7 +37,7 @@ import {
 
 type Message = Pick<OrderedMessage, "author" | "bytes">;
 
-function viewOf(
+function epochView(
   { tsMs, protocol, convicted }: Pick<MirrorState, "tsMs" | "protocol" | "convicted">,
   { group, verifier, configuration, algorithms, startMs }: MirrorConfig,
 ): EpochView & { readonly tsMs: number } {
@@ -45,16 +45,16 @@ function viewOf(
   return { group, verifier, configuration, algorithms, startMs, tsMs, protocol, convicted: keys };
 }
 
-/** Whether a message ordered at this time would end the epoch. In a quiet network a writer has to order one. */
+/** Whether a message ordered at this time would end the epoch. In an idle network, a writer has to order one. */
 export function endsAt(
   state: Pick<MirrorState, "membership" | "protocol" | "convicted">,
   { config, tsMs }: { readonly config: MirrorConfig; readonly tsMs: number },
 ): boolean {
   const { membership } = state;
-  return membership.next === undefined && isDue(membership, viewOf({ ...state, tsMs }, config));
+  return membership.next === undefined && isDue(membership, epochView({ ...state, tsMs }, config));
 }
 
-/** Executes what administrators decide and what writers say for the next epoch, on the ledger of one batch. */
+/** Executes administrators' decisions and the writers' messages about the next epoch, on the ledger of one batch. */
 export class Administration {
   readonly #ledger: Ledger;
   readonly #config: MirrorConfig;
@@ -64,8 +64,8 @@ export class Administration {
     this.#config = config;
   }
 
-  get #view(): ReturnType<typeof viewOf> {
-    return viewOf(this.#ledger.state, this.#config);
+  get #view(): ReturnType<typeof epochView> {
+    return epochView(this.#ledger.state, this.#config);
   }
 
   #isKnown(id: Digest): boolean {
@@ -74,33 +74,33 @@ export class Administration {
 
   onPolicy({ bytes, author }: Message): void {
     const { group, verifier, configuration } = this.#config;
-    const read = readPolicy(bytes, group, verifier);
-    if (!read.ok) return this.#ledger.ignore(read.error.code, author);
-    if (this.#isKnown(read.value.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
-    // Where several must sign, no one grants anything alone: that takes a signed change.
+    const decoded = readPolicy(bytes, group, verifier);
+    if (!decoded.ok) return this.#ledger.ignore(decoded.error.code, author);
+    if (this.#isKnown(decoded.value.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
+    // If several administrators must sign, a single one cannot grant anything. That requires a signed change.
     if (configuration.threshold > 1) return this.#ledger.ignore("TOO_FEW_SIGNATURES", author);
-    const changed = changePolicy(this.#ledger.state.policy, read.value.record);
+    const changed = changePolicy(this.#ledger.state.policy, decoded.value.record);
     if (changed.ok) {
       assert(changed.value.version > this.#ledger.state.policy.version, "a grant is a new version");
       this.#ledger.state = { ...this.#ledger.state, policy: changed.value };
-      const { publisher, trees } = read.value.record;
-      if (trees.length === 0) this.#forget([publisher]);
-      return this.#finishPolicy(read.value, "published");
+      const { publisher, trees } = decoded.value.record;
+      if (trees.length === 0) this.#deleteThresholdKeys([publisher]);
+      return this.#finishPolicy(decoded.value, "published");
     }
     const { code } = changed.error;
     if (code === "NOT_ADMINISTRATOR") return this.#ledger.ignore(code, author);
-    this.#finishPolicy(read.value, code === "STALE_POLICY" ? "stale-policy" : "malformed");
+    this.#finishPolicy(decoded.value, code === "STALE_POLICY" ? "stale-policy" : "malformed");
   }
 
   #finishPolicy({ id, wire }: SignedPolicy, outcome: OutcomeCode): void {
-    const height = this.#heightOf(outcome === "published");
+    const height = this.#nextHeight(outcome === "published");
     const leaf = this.#ledger.append({ kind: "policy", id, outcome, height });
     this.#record({ id, wire }, { outcome, height, leaf, conflicts: [] });
   }
 
-  /** The height that a change makes; 0 if it makes none. */
-  #heightOf(rises: boolean): Height {
-    return rises ? Height(this.#ledger.state.height + 1) : Height(0);
+  /** The height that a change creates; 0 if it creates none. */
+  #nextHeight(raisesHeight: boolean): Height {
+    return raisesHeight ? Height(this.#ledger.state.height + 1) : Height(0);
   }
 
   #record(
@@ -110,7 +110,7 @@ export class Administration {
     assert(!this.#ledger.writes.has(stateKeys.update(id)), "a decision is recorded once");
     this.#ledger.writes.set(stateKeys.update(id), encodeOutcome({ ...result, wire }));
     const { outcome, height } = result;
-    assert(height < 1 || outcome === "published", "what is refused makes no height");
+    assert(height < 1 || outcome === "published", "a refused change creates no height");
     if (height > 0) this.#ledger.rise({ by: id, tree: "", changes: undefined, changesBytes: 0 });
     assert(height < 1 || this.#ledger.state.height === height, "the new height is recorded");
     this.#ledger.events.push({ type: "finished", id, outcome, height });
@@ -182,20 +182,22 @@ export class Administration {
   }
 
   #onChange({ bytes, author }: Message): void {
-    const read = readChange(bytes, this.#config.group);
-    if (!read.ok) return this.#ledger.ignore(read.error.code, author);
-    const signed = read.value;
+    const decoded = readChange(bytes, this.#config.group);
+    if (!decoded.ok) return this.#ledger.ignore(decoded.error.code, author);
+    const signed = decoded.value;
     if (this.#isKnown(signed.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
     const { state } = this.#ledger;
     const decided = decide(state.membership, signed, this.#view);
-    // Too few signed it. Only enough administrators together add to the log.
+    // It has too few signatures. Only a threshold of administrators can add to the transparency log.
     if (!decided.ok) return this.#ledger.ignore(decided.error.code, author);
     const { kind, membership } = decided.value;
     assert(membership.proposals.has(signed.id) === (kind === "waits"), "only proposals wait");
     if (kind === "waits") return this.#setMembership(membership);
     if (kind === "refused") return this.#refuse(signed, decided.value, author);
     const result =
-      kind === "done" ? this.#doAtOnce(signed.id, decided.value.change) : ok({ rises: false });
+      kind === "done"
+        ? this.#applyImmediately(signed.id, decided.value.change)
+        : ok({ raisesHeight: false });
     if (!result.ok) return this.#refuse(signed, { membership, fault: result.error }, author);
     this.#setMembership(membership);
     this.#finish(signed, "published", result.value);
@@ -203,42 +205,50 @@ export class Administration {
   }
 
   /** Applies a change that needs no new epoch. Faults: BAD_GRANT, BAD_CHANGE, NOTHING_TO_PARDON. */
-  #doAtOnce(id: Digest, change: CommitteeChange): Result<{ readonly rises: boolean }> {
+  #applyImmediately(
+    id: Digest,
+    change: CommitteeChange,
+  ): Result<{ readonly raisesHeight: boolean }> {
     if (change.kind === "joint-key") {
-      const begun = new JointKeys(this.#ledger, this.#config).begin(id, change);
-      return begun.ok ? ok({ rises: false }) : begun;
+      const started = new JointKeys(this.#ledger, this.#config).begin(id, change);
+      return started.ok ? ok({ raisesHeight: false }) : started;
     }
     if (change.kind === "grant") return this.#grant(change);
-    if (change.kind !== "pardon") return ok({ rises: false });
-    const { court } = this.#config;
+    if (change.kind !== "pardon") return ok({ raisesHeight: false });
+    const { court: judge } = this.#config;
     const context = {
       state: this.#ledger.state,
       get: (key: string) => this.#ledger.get(key),
-      court,
+      court: judge,
     };
-    const about = pardon(change, this.#config, context);
-    if (about.kind === "ignored")
-      return fail(about.code, "that proof is not the last one, or is pardoned");
-    this.#ledger.take(about);
-    return ok({ rises: false });
+    const effect = pardon(change, this.#config, context);
+    if (effect.kind === "ignored")
+      return fail(
+        effect.code,
+        "the proof is not the latest one against the host, or is already pardoned",
+      );
+    this.#ledger.take(effect);
+    return ok({ raisesHeight: false });
   }
 
-  #grant(change: Extract<CommitteeChange, { kind: "grant" }>): Result<{ readonly rises: boolean }> {
-    const jointKeys = [...this.#ledger.state.jointKeys.values()];
-    const isJoint = (key: PublicKey): boolean =>
-      jointKeys.some(({ publicKey }) => publicKey === key);
-    const policy = withGrant(this.#ledger.state.policy, change, isJoint);
+  #grant(
+    change: Extract<CommitteeChange, { kind: "grant" }>,
+  ): Result<{ readonly raisesHeight: boolean }> {
+    const thresholdKeys = [...this.#ledger.state.jointKeys.values()];
+    const isThreshold = (key: PublicKey): boolean =>
+      thresholdKeys.some(({ publicKey }) => publicKey === key);
+    const policy = withGrant(this.#ledger.state.policy, change, isThreshold);
     if (!policy.ok) return policy;
     assert(policy.value.version > this.#ledger.state.policy.version, "a grant is a new version");
     this.#ledger.state = { ...this.#ledger.state, policy: policy.value };
-    if (change.trees.length === 0) this.#forget(change.publishers);
-    return ok({ rises: true });
+    if (change.trees.length === 0) this.#deleteThresholdKeys(change.publishers);
+    return ok({ raisesHeight: true });
   }
 
-  /** Forgets joint keys whose rights were revoked. */
-  #forget(keys: readonly PublicKey[]): void {
-    const joint = new JointKeys(this.#ledger, this.#config);
-    for (const key of keys) joint.forget(key);
+  /** Deletes the threshold keys whose permissions were revoked. */
+  #deleteThresholdKeys(keys: readonly PublicKey[]): void {
+    const thresholdKeys = new JointKeys(this.#ledger, this.#config);
+    for (const key of keys) thresholdKeys.forget(key);
   }
 
   /** Records a withdrawn change as refused, so that it cannot be submitted again: its signatures are void. */
@@ -266,18 +276,26 @@ export class Administration {
   ): void {
     this.#setMembership(membership);
     this.#ledger.ignore(fault.code, author);
-    this.#finish(signed, "refused", { why: fault.code });
+    this.#finish(signed, "refused", { reason: fault.code });
   }
 
   #finish(
     signed: SignedChange,
     outcome: OutcomeCode,
-    { rises = false, why }: { readonly rises?: boolean; readonly why?: string } = {},
+    {
+      raisesHeight = false,
+      reason,
+    }: { readonly raisesHeight?: boolean; readonly reason?: string } = {},
   ): void {
     const { id } = signed;
-    assert((outcome === "published") === (why === undefined), "a refusal alone has a reason");
-    const height = this.#heightOf(rises);
+    assert((outcome === "published") === (reason === undefined), "only a refusal has a reason");
+    const height = this.#nextHeight(raisesHeight);
     const leaf = this.#ledger.append({ kind: "change", id, outcome, height });
-    this.#record(signed, { outcome, height, leaf, conflicts: why === undefined ? [] : [why] });
+    this.#record(signed, {
+      outcome,
+      height,
+      leaf,
+      conflicts: reason === undefined ? [] : [reason],
+    });
   }
 }

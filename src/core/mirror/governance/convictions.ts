@@ -25,24 +25,24 @@ import { type PardonRecord, readPardon } from "../update/update.ts";
 /** The verdict on a proof of misbehaviour. The mirror leaves judging to its {@link HostJudge}. */
 export interface Conviction {
   readonly id: Digest;
-  /** Number of the kind of misdeed, as in leaves of the log. */
+  /** The code of the kind of misbehaviour, as in leaves of the transparency log. */
   readonly of: number;
   readonly culprit: PublicKey;
-  /** The culprit's index in the committee; `undefined` for a reader. */
+  /** The offender's index in the committee; `undefined` for a reader. */
   readonly author: Author | undefined;
-  /** Equal for every proof of one misdeed. */
+  /** Identifies the offence. It is equal in every proof of the same offence. */
   readonly offence: string;
   readonly detail: string;
   readonly wire: Uint8Array;
 }
 
-/** Reads and judges statements about hosts, with the same result on every host. */
+/** Verifies evidence and opinions about hosts, with the same result on every host. */
 export interface HostJudge {
   readonly idOf: (evidence: Uint8Array) => Digest;
-  /** `ordered` says by which rules the evidence is executed. */
+  /** `ordered` selects the protocol rules under which the evidence is executed. */
   readonly judge: (evidence: Uint8Array, ordered: RuleContext) => Result<Conviction>;
   readonly statement: (wire: Uint8Array) => Result<SignedStatement>;
-  /** Identity of the other group of the split that this one came from, by its founding document. */
+  /** Reads a founding document, and returns the id of the other group of the split that created this group. */
   readonly sibling: (wire: Uint8Array) => Result<Digest>;
 }
 
@@ -52,7 +52,10 @@ export type HostEvent =
   | { readonly type: "origin"; readonly group: Digest }
   | { readonly type: "pardoned"; readonly culprit: PublicKey; readonly author: Author | undefined };
 
-/** Effect of an ordered message about a host on the replicated state. `ignored` carries the code to count it by. */
+/**
+ * The effect of an ordered message about a host on the replicated state. `ignored` carries the code by which it is
+ * counted.
+ */
 export type AboutHost =
   | {
       readonly kind: "taken";
@@ -72,11 +75,15 @@ interface Context {
 
 const ignored = (code: string): AboutHost => ({ kind: "ignored", code });
 
-/** Takes an opinion that its author's own block carried, if it is newer than the author's last one on that writer. */
-export function onOpinion(wire: Uint8Array, author: Author, { state, court }: Context): AboutHost {
-  const read = court.statement(wire);
-  if (!read.ok) return ignored(read.error.code);
-  const { statement } = read.value;
+/** Records an opinion that its author's own block carried, if it is newer than the author's last one on that writer. */
+export function onOpinion(
+  wire: Uint8Array,
+  author: Author,
+  { state, court: verifier }: Context,
+): AboutHost {
+  const decoded = verifier.statement(wire);
+  if (!decoded.ok) return ignored(decoded.error.code);
+  const { statement } = decoded.value;
   if (statement.by !== author) return ignored("NOT_OWN_OPINION");
   const opinions = withStatement(state.opinions, statement);
   if (opinions === state.opinions) return ignored("OLD_OPINION");
@@ -88,43 +95,49 @@ export function onOpinion(wire: Uint8Array, author: Author, { state, court }: Co
   };
 }
 
-/** The store key that marks a misdeed as proven. */
+/** The store key that marks an offence as proven. */
 export function offenceKey(offence: string): string {
   return stateKeys.offence(sha256Text(offence));
 }
 
-function convictionOf(culprit: PublicKey, { get }: Context): ConvictionRecord | undefined {
+function readConviction(culprit: PublicKey, { get }: Context): ConvictionRecord | undefined {
   const stored = get(stateKeys.conviction(culprit));
   const record = stored === undefined ? undefined : decodeConviction(stored);
   return record?.ok ? record.value : undefined;
 }
 
 /**
- * Convicts a host. A misdeed counts once, whoever reports it, and a host is convicted up to `limits.evidencePerHostMax`
- * times. `reporter` is the writer whose block carried the proof.
+ * Convicts a host. An offence counts once, however many writers report it, and a host is convicted up to
+ * `limits.evidencePerHostMax` times. `reporter` is the writer whose block carried the proof.
  */
 export function onEvidence(wire: Uint8Array, reporter: Author, context: Context): AboutHost {
-  const { state, get, court } = context;
+  const { state, get, court: verifier } = context;
   if (wire.length > limits.evidenceBytesMax) return ignored("EVIDENCE_TOO_LONG");
-  if (get(stateKeys.evidence(court.idOf(wire))) !== undefined) return ignored("DUPLICATE_EVIDENCE");
-  const judged = court.judge(wire, state);
+  if (get(stateKeys.evidence(verifier.idOf(wire))) !== undefined)
+    return ignored("DUPLICATE_EVIDENCE");
+  const judged = verifier.judge(wire, state);
   if (!judged.ok) return ignored("FALSE_EVIDENCE");
   const conviction = judged.value;
-  const { culprit, id, of, author } = conviction;
+  const { culprit, id, of: misbehaviourCode, author } = conviction;
   const offence = offenceKey(conviction.offence);
   if (get(offence) !== undefined) return ignored("DUPLICATE_EVIDENCE");
-  const before = convictionOf(culprit, context);
+  const before = readConviction(culprit, context);
   if ((before?.count ?? 0) >= limits.evidencePerHostMax) return ignored("ENOUGH_EVIDENCE");
-  assert(id === court.idOf(wire), "a verdict names the proof that was judged");
-  assert(of >= 0 && of <= 255, "the kind of a misdeed has a number that leaves can hold");
+  assert(id === verifier.idOf(wire), "a verdict names the proof that was judged");
+  assert(
+    misbehaviourCode >= 0 && misbehaviourCode <= 255,
+    "the code of the misbehaviour fits into a leaf",
+  );
   assert((author ?? 0) < limits.committeeWritersMax, "a convicted writer is in the committee");
   const convicted = author === undefined ? state.convicted : new Set([...state.convicted, author]);
   const slot =
-    author === undefined ? slotFor({ culprit, id, offence }, reporter, context) : undefined;
+    author === undefined
+      ? storeReaderProof({ culprit, id, offence }, reporter, context)
+      : undefined;
   const record = {
     count: (before?.count ?? 0) + 1,
     evidence: id,
-    of,
+    of: misbehaviourCode,
     tsMs: state.tsMs,
     pardon: "",
   };
@@ -132,7 +145,7 @@ export function onEvidence(wire: Uint8Array, reporter: Author, context: Context)
     kind: "taken",
     state: { ...state, convicted, readerProofs: slot?.readerProofs ?? state.readerProofs },
     event: { type: "convicted", conviction },
-    leaf: { kind: "evidence", id, culprit, of },
+    leaf: { kind: "evidence", id, culprit, of: misbehaviourCode },
     writes: (leaf) => [
       ...(slot?.writes ?? []),
       [stateKeys.evidence(id), wire],
@@ -143,11 +156,11 @@ export function onEvidence(wire: Uint8Array, reporter: Author, context: Context)
 }
 
 /**
- * Puts a proof against a reader into its reporter's ring of `limits.readerProofsPerWriterMax` slots, in place of the
- * oldest one. Anybody can make a key, call it a reader's and convict it: a writer that reports invented readers evicts
- * only its own proofs.
+ * Puts a proof against a reader into its reporter's ring buffer of `limits.readerProofsPerWriterMax` slots, replacing
+ * the oldest one. Anyone can generate a key, call it a reader's and convict it. So a writer that reports invented
+ * readers evicts only its own proofs.
  */
-function slotFor(
+function storeReaderProof(
   proof: { readonly culprit: PublicKey; readonly id: Digest; readonly offence: string },
   reporter: Author,
   context: Context,
@@ -156,7 +169,7 @@ function slotFor(
   readonly writes: readonly (readonly [string, Uint8Array | undefined])[];
 } {
   const { state, get } = context;
-  assert(reporter < limits.committeeWritersMax, "only writers report misdeeds");
+  assert(reporter < limits.committeeWritersMax, "only writers report misbehaviour");
   const count = state.readerProofs.get(reporter) ?? 0;
   const slot = stateKeys.readerProof(reporter, count % limits.readerProofsPerWriterMax);
   const stored = get(slot);
@@ -165,61 +178,61 @@ function slotFor(
   if (old?.ok) {
     writes.push([stateKeys.evidence(old.value.id), undefined], [old.value.offence, undefined]);
     // The conviction may rest on a later proof against the same host, which has a slot of its own.
-    if (convictionOf(old.value.culprit, context)?.evidence === old.value.id)
+    if (readConviction(old.value.culprit, context)?.evidence === old.value.id)
       writes.push([stateKeys.conviction(old.value.culprit), undefined]);
   }
   return { readerProofs: new Map([...state.readerProofs, [reporter, count + 1]]), writes };
 }
 
-/** Pardons a host on the word of one administrator, where one alone may decide. */
+/** Executes a pardon that one administrator signed, in a network whose threshold is one administrator. */
 export function onPardon(
   wire: Uint8Array,
-  by: PardonedBy & { readonly group: Digest; readonly verifier: Verifier },
+  config: PardonConfig & { readonly group: Digest; readonly verifier: Verifier },
   context: Context,
 ): AboutHost {
-  const read = readPardon(wire, by.group, by.verifier);
-  if (!read.ok) return ignored(read.error.code);
-  const { record } = read.value;
+  const decoded = readPardon(wire, config.group, config.verifier);
+  if (!decoded.ok) return ignored(decoded.error.code);
+  const { record } = decoded.value;
   if (!context.state.policy.administrators.includes(record.administrator))
     return ignored("NOT_ADMINISTRATOR");
-  if (by.configuration.threshold > 1) return ignored("TOO_FEW_SIGNATURES");
-  return pardon(record, by, context);
+  if (config.configuration.threshold > 1) return ignored("TOO_FEW_SIGNATURES");
+  return pardon(record, config, context);
 }
 
-interface PardonedBy {
+interface PardonConfig {
   readonly configuration: Pick<EpochConfiguration, "threshold">;
   readonly authorOf: (key: PublicKey) => Author | undefined;
 }
 
-/** Clears a host's conviction. A pardon names the last proof against the host, so it never covers misdeeds to come. */
+/** Clears a host's conviction. A pardon names the last proof against the host, so it never covers future offences. */
 export function pardon(
   { culprit, evidence, reason }: Pick<PardonRecord, "culprit" | "evidence" | "reason">,
-  by: Pick<PardonedBy, "authorOf">,
+  config: Pick<PardonConfig, "authorOf">,
   context: Context,
 ): AboutHost {
   const { state } = context;
-  const before = convictionOf(culprit, context);
+  const before = readConviction(culprit, context);
   if (before === undefined || before.evidence !== evidence || before.pardon !== "")
     return ignored("NOTHING_TO_PARDON");
-  const author = by.authorOf(culprit);
-  const convicted = new Set([...state.convicted].filter((one) => one !== author));
-  // This text becomes replicated state, so all versions must word it alike.
+  const author = config.authorOf(culprit);
+  const convicted = new Set([...state.convicted].filter((writer) => writer !== author));
+  // This text becomes replicated state, so it must be the same in all versions.
   const pardon = reason === "" ? "no reason given" : reason;
   return {
     kind: "taken",
     state: { ...state, convicted },
     event: { type: "pardoned", culprit, author },
     leaf: { kind: "pardon", id: evidence, culprit },
-    // The count starts anew: the next misdeed convicts the host again.
+    // Reset the count, so that the next offence convicts the host again.
     writes: () => [
       [stateKeys.conviction(culprit), encodeConviction({ ...before, count: 0, pardon })],
     ],
   };
 }
 
-/** Admits the other group of a split: records that publishers signed for it are accepted here too. */
-export function onOrigin(wire: Uint8Array, { state, court }: Context): AboutHost {
-  const group = court.sibling(wire);
+/** Admits the other group of a split: records that publishers signed for it are then accepted by this group too. */
+export function onOrigin(wire: Uint8Array, { state, court: verifier }: Context): AboutHost {
+  const group = verifier.sibling(wire);
   if (!group.ok) return ignored(group.error.code);
   if (state.origins.has(group.value) || state.origins.size >= originsMax)
     return ignored("KNOWN_ORIGIN");

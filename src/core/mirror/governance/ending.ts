@@ -8,8 +8,8 @@ import {
 import type { EpochView } from "./membership.ts";
 
 /**
- * Whether an epoch is due to end by itself: its time is up, or the next one can do without a convicted writer. An epoch
- * without a length ends only when administrators decide it.
+ * Whether an epoch is due to end automatically: its time is up, or the next committee can drop a convicted writer. An
+ * epoch without a length ends only when administrators decide it.
  */
 export function isDue(
   membership: Membership,
@@ -24,11 +24,14 @@ export function isDue(
   const next = nextEpoch(membership, view);
   if (!next.ok) return false;
   const staying = new Set(next.value.configuration.members.map(({ nodeKey }) => nodeKey));
-  return isTimeUp || members.some((one) => convicted.has(one.nodeKey) && !staying.has(one.nodeKey));
+  return (
+    isTimeUp ||
+    members.some((member) => convicted.has(member.nodeKey) && !staying.has(member.nodeKey))
+  );
 }
 
 /**
- * Returns the next epoch if this one ends now, `undefined` if it goes on, and `cancelled` if the planned changes have
+ * Returns the next epoch if this one ends now, `undefined` if it continues, and `cancelled` if the planned changes have
  * become impossible.
  */
 export function endOf(

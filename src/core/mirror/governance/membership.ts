@@ -46,7 +46,10 @@ import {
 import { quorumOf } from "../../consensus/index.ts";
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../../crypto/index.ts";
 
-/** Reconfiguration by ordered messages: changes that administrators sign, and what writers say for the next epoch. */
+/**
+ * Reconfiguration by ordered messages: changes that administrators sign, and the writers' messages about the next
+ * epoch.
+ */
 
 /** A change with the signatures collected so far. */
 export interface SignedChange {
@@ -61,11 +64,11 @@ export function signChange(record: ChangeRecord, signers: readonly Signer[]): Si
   const body = encode(changeRecordValue(record));
   const id = taggedDigest("change", body);
   const message = signingBytes("change", id);
-  const signatures = signers.map((one) => [one.publicKey, one.sign(message)] as const);
+  const signatures = signers.map((signer) => [signer.publicKey, signer.sign(message)] as const);
   return { id, record, signatures, wire: changeWire(body, signatures) };
 }
 
-/** Signs the same bytes of a change that others signed. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP. */
+/** Signs a change that others proposed, given its encoded record. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP. */
 export function signProposed(
   body: Uint8Array,
   { group, signers }: { readonly group: Digest; readonly signers: readonly Signer[] },
@@ -84,7 +87,9 @@ export function withSignatures(
 ): SignedChange {
   const all = [...signChange(signed.record, signers).signatures, ...signed.signatures];
   const byKey = new Map(
-    all.filter((one) => signersOf({ ...signed, signatures: [one] }, view).length > 0),
+    all.filter(
+      (signature) => validSigners({ ...signed, signatures: [signature] }, view).length > 0,
+    ),
   );
   const signatures = [...byKey];
   const wire = changeWire(encode(changeRecordValue(signed.record)), signatures);
@@ -129,24 +134,25 @@ export interface EpochView extends Present {
   readonly startMs: number;
 }
 
-/** The keys that may sign a change and did, each once. */
-function signersOf(
+/** The distinct authorised keys that have validly signed a change. */
+function validSigners(
   { id, record: { change }, signatures }: SignedChange,
   { configuration, verifier }: Pick<EpochView, "configuration" | "verifier">,
 ): readonly PublicKey[] {
-  const may = new Set(decidersOf(configuration, change).administrators);
-  if (change.kind === "administrators") for (const key of change.administrators) may.add(key);
+  const authorised = new Set(decidersOf(configuration, change).administrators);
+  if (change.kind === "administrators")
+    for (const key of change.administrators) authorised.add(key);
   const message = signingBytes("change", id);
   // Keys that may not sign cost no verification.
   const signers = signatures.flatMap(([key, signature]) => {
-    const isSigned = may.delete(key) && verifier.verify(key, message, signature);
+    const isSigned = authorised.delete(key) && verifier.verify(key, message, signature);
     return isSigned ? [key] : [];
   });
   assert(new Set(signers).size === signers.length, "no key signs twice");
   return signers;
 }
 
-/** What an ordered change led to. */
+/** The result of an ordered change. */
 export type Decision =
   | { readonly kind: "waits" | "planned"; readonly membership: Membership }
   /** Enough administrators signed it, but it is impossible. */
@@ -155,9 +161,9 @@ export type Decision =
   | { readonly kind: "done"; readonly membership: Membership; readonly change: CommitteeChange };
 
 /**
- * Executes an ordered change. Faults: those of `approve`; NOT_POSSESSED where a joining host lacks one of its keys;
- * NOT_SUPPORTED where too few writers support a protocol version. A fault leaves no trace, so released hosts, which
- * ignore every upgrade, stay in step until a quorum can go on without them.
+ * Executes an ordered change. Faults: those of `approve`; NOT_POSSESSED if a joining host lacks one of its keys;
+ * NOT_SUPPORTED if too few writers support a protocol version. A fault leaves no trace in the state. So older releases,
+ * which ignore every upgrade, stay in step until a quorum can continue without them.
  */
 export function decide(
   membership: Membership,
@@ -166,7 +172,7 @@ export function decide(
 ): Result<Decision> {
   const { id, record } = signed;
   const { change, nonce, untilMs } = record;
-  const signers = signersOf(signed, view);
+  const signers = validSigners(signed, view);
   const fault = signers.length > 0 ? preconditionFault(change, view) : undefined;
   if (fault !== undefined) return fault;
   const approved = approve(membership, { id, change, nonce, untilMs, signers }, view);
@@ -187,7 +193,7 @@ export function decide(
 }
 
 function preconditionFault(change: CommitteeChange, view: EpochView): Result<never> | undefined {
-  if (!isPossessed(change, view))
+  if (!hasProofOfPossession(change, view))
     return fail("NOT_POSSESSED", "the joining host has not signed with all its keys");
   if (change.kind === "joint-key" && change.allowsAbsent && !hasRule("shareKeys", view))
     return fail("NOT_SUPPORTED", "this needs protocol version 2; run: smalti epoch upgrade");
@@ -200,23 +206,23 @@ function preconditionFault(change: CommitteeChange, view: EpochView): Result<nev
   return undefined;
 }
 
-function isPossessed(change: CommitteeChange, { group, verifier }: EpochView): boolean {
+function hasProofOfPossession(change: CommitteeChange, { group, verifier }: EpochView): boolean {
   if (change.kind !== "add" && change.kind !== "replace") return true;
   return isJoinRequestSigned(group, change.join, verifier);
 }
 
-// ── what writers say for the next epoch ──
+// ── the writers' messages about the next epoch ──
 
 /** Encodes a writer's keys for an epoch. Both keys sign the message, which proves that the writer has them. */
 export function encodeFreshKeys(
-  about: KeysOf,
+  owner: KeyOwner,
   keys: Readonly<Record<"block" | "cosign", Signer>>,
 ): Uint8Array {
-  assert(about.epoch > 0, "the genesis has the keys of the first epoch");
+  assert(owner.epoch > 0, "the genesis has the keys of the first epoch");
   const fresh = { blockKey: keys.block.publicKey, cosignKey: keys.cosign.publicKey };
-  const message = signingBytes("epoch-keys", keysDigest(about, fresh));
+  const message = signingBytes("epoch-keys", keysDigest(owner, fresh));
   return encode([
-    about.epoch,
+    owner.epoch,
     fromHex(fresh.blockKey),
     fromHex(fresh.cosignKey),
     keys.block.sign(message),
@@ -224,14 +230,17 @@ export function encodeFreshKeys(
   ]);
 }
 
-interface KeysOf {
+interface KeyOwner {
   readonly group: Digest;
   /** The epoch in which the keys will sign. */
   readonly epoch: number;
   readonly nodeKey: PublicKey;
 }
 
-function keysDigest({ group, epoch, nodeKey }: KeysOf, { blockKey, cosignKey }: FreshKeys): Digest {
+function keysDigest(
+  { group, epoch, nodeKey }: KeyOwner,
+  { blockKey, cosignKey }: FreshKeys,
+): Digest {
   const keys = [nodeKey, blockKey, cosignKey].map(fromHex);
   return taggedDigest("epoch-keys", encode([fromHex(group), epoch, ...keys]));
 }
@@ -242,7 +251,7 @@ export function onFreshKeys(
   { wire, author }: { readonly wire: Uint8Array; readonly author: Author },
   { group, configuration, verifier }: EpochView,
 ): Result<Membership> {
-  const said = read(
+  const decoded = read(
     wire,
     (value, what) => {
       const [epoch, blockKey, cosignKey, byBlock, byCosign] = fields(5)(value, what);
@@ -256,8 +265,8 @@ export function onFreshKeys(
     },
     "keys",
   );
-  if (!said.ok) return said;
-  const { epoch, blockKey, cosignKey, byBlock, byCosign } = said.value;
+  if (!decoded.ok) return decoded;
+  const { epoch, blockKey, cosignKey, byBlock, byCosign } = decoded.value;
   const nodeKey = configuration.members[author]?.nodeKey;
   if (nodeKey === undefined || epoch !== configuration.epoch + 1)
     return fail("OTHER_EPOCH", `keys for epoch ${epoch}`);
@@ -281,9 +290,9 @@ function readyDigest(group: Digest, epoch: number, nodeKey: PublicKey): Digest {
   return taggedDigest("ready", encode([fromHex(group), epoch, fromHex(nodeKey)]));
 }
 
-/** Encodes a joining host's word that it has all that a writer of this epoch has. Any writer may order it. */
+/** Encodes a joining host's statement that it has all the data of this epoch's writers. Any writer may order it. */
 export function encodeReady(
-  { group, epoch }: Pick<KeysOf, "group" | "epoch">,
+  { group, epoch }: Pick<KeyOwner, "group" | "epoch">,
   node: Signer,
 ): Uint8Array {
   const message = signingBytes("ready", readyDigest(group, epoch, node.publicKey));
@@ -296,7 +305,7 @@ export function onReady(
   wire: Uint8Array,
   { group, configuration, verifier }: EpochView,
 ): Result<Membership> {
-  const said = read(
+  const decoded = read(
     wire,
     (value, what) => {
       const [epoch, nodeKey, signature] = fields(3)(value, what);
@@ -308,12 +317,13 @@ export function onReady(
     },
     "ready",
   );
-  if (!said.ok) return said;
-  const { epoch, nodeKey, signature } = said.value;
+  if (!decoded.ok) return decoded;
+  const { epoch, nodeKey, signature } = decoded.value;
   if (epoch !== configuration.epoch) return fail("OTHER_EPOCH", `ready in epoch ${epoch}`);
   if (!membership.planned.some(({ change }) => joinerOf(change)?.nodeKey === nodeKey))
     return fail("NOT_JOINING", "no planned change lets this host join");
-  if (membership.ready.has(nodeKey)) return fail("KNOWN_READY", "the host said so before");
+  if (membership.ready.has(nodeKey))
+    return fail("KNOWN_READY", "the host has already reported that it is ready");
   const message = signingBytes("ready", readyDigest(group, epoch, nodeKey));
   if (!verifier.verify(nodeKey, message, signature))
     return fail("BAD_SIGNATURE", "the joining host has not signed the message");
@@ -321,12 +331,12 @@ export function onReady(
   return ok({ ...membership, ready: new Set([...membership.ready, nodeKey]) });
 }
 
-/** Encodes a message that only makes the order go on: an ending epoch needs one after its time is up. */
+/** Encodes a message whose only purpose is to cause a batch. An epoch whose time is up needs one in order to end. */
 export function encodeTimeUp(epoch: number): Uint8Array {
   return encode([epoch]);
 }
 
-/** Encodes a writer's word that it erased its keys of earlier epochs. */
+/** Encodes a writer's statement that it has erased its keys of earlier epochs. */
 export function encodeErased(epoch: number): Uint8Array {
   return encode([epoch]);
 }
@@ -340,12 +350,13 @@ export function onErased(
   const epoch = read(wire, (value, what) => natural()(fields(1)(value, what)[0], what), "erased");
   if (!epoch.ok) return epoch;
   if (epoch.value !== configuration.epoch) return fail("OTHER_EPOCH", `erased in ${epoch.value}`);
-  if (membership.erased.has(author)) return fail("KNOWN_ERASED", "the writer said so before");
-  assert(membership.erased.size < limits.committeeWritersMax, "each writer says it once");
+  if (membership.erased.has(author))
+    return fail("KNOWN_ERASED", "the writer has already reported that it erased its keys");
+  assert(membership.erased.size < limits.committeeWritersMax, "each writer reports once");
   return ok({ ...membership, erased: new Set([...membership.erased, author]) });
 }
 
-/** Encodes a writer's word that it has everything of earlier epochs, with its snapshot of the state at their end. */
+/** Encodes a writer's statement that it has all data of earlier epochs, with its snapshot of the state at their end. */
 export function encodeTransferred(
   epoch: number,
   { digest: name, bytes: length }: SnapshotRef,
@@ -353,13 +364,13 @@ export function encodeTransferred(
   return encode([epoch, fromHex(name), length]);
 }
 
-/** Records that a writer has everything of earlier epochs. Faults: MALFORMED_*, OTHER_EPOCH, KNOWN_TRANSFERRED. */
+/** Records that a writer has all data of earlier epochs. Faults: MALFORMED_*, OTHER_EPOCH, KNOWN_TRANSFERRED. */
 export function onTransferred(
   membership: Membership,
   { wire, author }: { readonly wire: Uint8Array; readonly author: Author },
   { configuration }: Pick<EpochView, "configuration">,
 ): Result<Membership> {
-  const said = read(
+  const decoded = read(
     wire,
     (value, what) => {
       const [epoch, name, length] = fields(3)(value, what);
@@ -371,17 +382,17 @@ export function onTransferred(
     },
     "transferred",
   );
-  if (!said.ok) return said;
-  const { epoch, ...ref } = said.value;
+  if (!decoded.ok) return decoded;
+  const { epoch, ...ref } = decoded.value;
   if (epoch !== configuration.epoch || epoch === 0)
     return fail("OTHER_EPOCH", `transferred into epoch ${epoch}`);
   if (membership.transferred.has(author))
-    return fail("KNOWN_TRANSFERRED", "the writer said so before");
-  assert(membership.transferred.size < limits.committeeWritersMax, "each writer says it once");
+    return fail("KNOWN_TRANSFERRED", "the writer has already reported its snapshot");
+  assert(membership.transferred.size < limits.committeeWritersMax, "each writer reports once");
   return ok({ ...membership, transferred: new Map([...membership.transferred, [author, ref]]) });
 }
 
-/** Number of writers that named the same snapshot as this one, itself included. */
+/** Counts the writers that named the same snapshot as this writer, including itself. */
 export function agreeing({ transferred }: Membership, author: Author): number {
   const own = transferred.get(author);
   assert(own !== undefined, "the writer has named its snapshot");

@@ -3,43 +3,52 @@ import { encode, type Value } from "../../codec/index.ts";
 import { readElement, taggedDigest } from "../../crypto/index.ts";
 import { isCommitment, Signature, shareAt } from "../../secret/index.ts";
 
-/** Who signs together, and what. It fixes the nonces, so each writer must use its own for no other. */
+/**
+ * One FROST signing attempt: its signers and messages. It fixes the nonces, so a signer must use them in no other
+ * attempt.
+ */
 export interface Attempt {
   readonly publicKey: Uint8Array;
   readonly messages: readonly Uint8Array[];
-  /** By the places of the signers, one for each message. */
+  /** Nonce commitments by participant index, one for each message. */
   readonly signers: ReadonlyMap<number, readonly Uint8Array[]>;
-  /** The coefficients of the key's polynomial: they say what each share is. */
+  /** The VSS commitments of the key, from which each signer's verification share follows. */
   readonly coefficients: readonly Uint8Array[];
 }
 
-/** What concerns one message of an attempt. */
+/** An attempt, restricted to one of its messages. */
 export interface AttemptPart extends Pick<Attempt, "publicKey" | "coefficients"> {
   readonly message: Uint8Array;
   readonly signers: ReadonlyMap<number, Uint8Array>;
 }
 
-/** The part of an attempt for one of its messages. */
-export function partOf({ messages, signers, ...of }: Attempt, i: number): AttemptPart {
+/** Restricts an attempt to its message `i`. */
+export function partOf({ messages, signers, ...key }: Attempt, i: number): AttemptPart {
   const message = defined(messages[i], "a message of the attempt");
   const commitments = [...signers].map(
-    ([place, all]) => [place, defined(all[i], "a commitment for each message")] as const,
+    ([index, signerCommitments]) =>
+      [index, defined(signerCommitments[i], "a commitment for each message")] as const,
   );
-  return { ...of, message, signers: new Map(commitments) };
+  return { ...key, message, signers: new Map(commitments) };
 }
 
-export function attemptPartValue({ publicKey, coefficients, ...of }: AttemptPart): Value {
-  const sorted = [...of.signers].sort(([a], [b]) => a - b);
-  return [publicKey, coefficients, of.message, sorted.map(([place, one]) => [place, one])];
+export function attemptPartValue({ publicKey, coefficients, ...attempt }: AttemptPart): Value {
+  const sorted = [...attempt.signers].sort(([a], [b]) => a - b);
+  return [
+    publicKey,
+    coefficients,
+    attempt.message,
+    sorted.map(([index, commitment]) => [index, commitment]),
+  ];
 }
 
-/** Names the part of an attempt for one message. */
-export const attemptPartId = (part: AttemptPart): Digest =>
-  taggedDigest("signing", encode(attemptPartValue(part)));
+/** The digest of an attempt for one message. */
+export const attemptPartId = (attempt: AttemptPart): Digest =>
+  taggedDigest("signing", encode(attemptPartValue(attempt)));
 
-/** Names an attempt by its parts, so that evidence needs to show only one of them. */
-export const attemptIdOf = (parts: readonly Digest[]): Digest =>
-  taggedDigest("signing", encode(parts.map(fromHex)));
+/** An attempt's id is the digest of its per-message digests, so evidence needs to include only one of the messages. */
+export const attemptIdOf = (messageIds: readonly Digest[]): Digest =>
+  taggedDigest("signing", encode(messageIds.map(fromHex)));
 
 export const attemptId = (attempt: Attempt): Digest =>
   attemptIdOf(attempt.messages.map((_, i) => attemptPartId(partOf(attempt, i))));
@@ -47,28 +56,32 @@ export const attemptId = (attempt: Attempt): Digest =>
 /** Caches the signing state of recent attempts: a signer needs it to compute its signature shares, and again to aggregate. */
 const recent = new BoundedMap<Digest, readonly Signature[]>(64, "oldest");
 
-/** The signatures that an attempt makes, one for each message. */
+/** Returns the FROST signing state for each message of an attempt. */
 export function signaturesIn(attempt: Attempt): readonly Signature[] {
   const id = attemptId(attempt);
-  const known = recent.get(id) ?? newSignatures(attempt);
-  recent.set(id, known);
-  return known;
+  const signings = recent.get(id) ?? newSignings(attempt);
+  recent.set(id, signings);
+  return signings;
 }
 
-const newSignatures = (attempt: Attempt): readonly Signature[] =>
-  attempt.messages.map((_, i) => signatureIn(partOf(attempt, i)));
+const newSignings = (attempt: Attempt): readonly Signature[] =>
+  attempt.messages.map((_, i) => newSigning(partOf(attempt, i)));
 
-const signatureIn = ({ publicKey, message, signers }: AttemptPart): Signature =>
+const newSigning = ({ publicKey, message, signers }: AttemptPart): Signature =>
   new Signature(publicKey, message, signers);
 
-/** Whether an attempt of any origin can be computed with. */
+/** Whether all points in an untrusted attempt are valid, so that computing with it cannot throw. */
 export function isAttemptPartSound({ signers, coefficients }: AttemptPart): boolean {
-  const isElement = (one: Uint8Array): boolean => readElement(one) !== undefined;
-  const isThere = signers.size > 0 && coefficients.length > 0 && !signers.has(0);
-  return isThere && coefficients.every(isElement) && [...signers.values()].every(isCommitment);
+  const isElement = (bytes: Uint8Array): boolean => readElement(bytes) !== undefined;
+  const isComplete = signers.size > 0 && coefficients.length > 0 && !signers.has(0);
+  return isComplete && coefficients.every(isElement) && [...signers.values()].every(isCommitment);
 }
 
-/** Whether a signer's part of one signature is right. */
-export function isRightPart(of: AttemptPart, place: number, part: Uint8Array): boolean {
-  return signatureIn(of).isPart(place, part, shareAt(of.coefficients, place));
+/** Verifies one signer's signature share for one message. */
+export function isRightPart(
+  attempt: AttemptPart,
+  index: number,
+  signatureShare: Uint8Array,
+): boolean {
+  return newSigning(attempt).isPart(index, signatureShare, shareAt(attempt.coefficients, index));
 }

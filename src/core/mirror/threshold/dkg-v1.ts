@@ -22,17 +22,21 @@ import {
   signersOf,
 } from "./messages.ts";
 
-/** Order time after the beginning of an epoch until which its writers can complain of a share, milliseconds. */
-const complainMs = 1_800_000;
+/** For this long after an epoch begins, its writers can complain about a share. Order time, milliseconds. */
+const complaintWindowMs = 1_800_000;
 
-/** Order time from which the confirmations of a quorum finish a session that has all its dealings. */
-export function quorumSufficesAtMs({ round }: JointKey, { enoughMs }: Handover): number {
-  return enoughMs + (round === 0 ? 600_000 : 2000);
+/** The order time from which a quorum of confirmations finishes a session that has all its dealings. */
+export function quorumSufficesAtMs(
+  { round }: JointKey,
+  { enoughMs: completeSinceMs }: Handover,
+): number {
+  return completeSinceMs + (round === 0 ? 600_000 : 2000);
 }
 
 /**
- * Key generation and resharing in protocol version 1. It is frozen: every release must compute the same state from the
- * history of a network. It takes silence for consent, and its complaints leak shares; `sharing-v2.ts` replaces it.
+ * The DKG and resharing of protocol version 1. They are frozen, because every release must compute the same state from
+ * a network's history. This version treats a missing complaint as a confirmation, and its complaints leak shares.
+ * `dkg-v2.ts` replaces it.
  */
 export class SharingV1 implements SharingRules {
   readonly #records: KeyRecords;
@@ -45,144 +49,156 @@ export class SharingV1 implements SharingRules {
     return this.#records.config.configuration.epoch;
   }
 
-  #now(name: string): Custody | undefined {
+  #currentSharing(name: string): Custody | undefined {
     return this.#records.sharing(stateKeys.jointNow(name));
   }
 
-  #next(name: string): Handover {
+  #session(name: string): Handover {
     return handoverTo(this.#records.ledger.get(stateKeys.jointNext(name)), this.#epoch);
   }
 
-  #setNext(name: string, next: Handover): void {
-    this.#records.setSession(stateKeys.jointNext(name), next);
+  #setSession(name: string, session: Handover): void {
+    this.#records.setSession(stateKeys.jointNext(name), session);
   }
 
   *execute(message: SignedJointWord, key: JointKey): Steps<string | undefined> {
-    if (isKind(message, "deals")) return yield* this.#onDeals(message, key);
-    if (isKind(message, "agrees")) return this.#onAgrees(message, key);
-    if (isKind(message, "complains")) return yield* this.#onComplains(message, key);
+    if (isKind(message, "deals")) return yield* this.#onDealing(message, key);
+    if (isKind(message, "agrees")) return this.#onConfirmation(message, key);
+    if (isKind(message, "complains")) return yield* this.#onComplaint(message, key);
     return "UNKNOWN_MESSAGE";
   }
 
-  *#onDeals(word: KeyMessage<"deals">, key: JointKey): Steps<string | undefined> {
+  *#onDealing(message: KeyMessage<"deals">, key: JointKey): Steps<string | undefined> {
     const { ledger, config } = this.#records;
-    const { key: name, place, says } = word;
-    const [now, next] = [this.#now(name), this.#next(name)];
+    const { key: name, place: index, says: body } = message;
+    const [current, session] = [this.#currentSharing(name), this.#session(name)];
     if (key.round > 0 && key.epoch === this.#epoch) return "NOT_PENDING";
-    if (says.to !== configurationDigest(config.configuration)) return "OTHER_EPOCH";
-    if (next.liars.has(place)) return "KNOWN_LIAR";
-    const needed = dealingsNeeded(now, next, config);
-    if (next.dealings.size >= needed || next.dealings.has(place)) return "KNOWN_SHARE";
+    if (body.to !== configurationDigest(config.configuration)) return "OTHER_EPOCH";
+    if (session.liars.has(index)) return "KNOWN_LIAR";
+    const needed = dealingsNeeded(current, session, config);
+    if (session.dealings.size >= needed || session.dealings.has(index)) return "KNOWN_SHARE";
     yield dealingWork;
-    const liars = new Set([...next.liars, place]);
-    if (!isDealingSound(word, config.configuration)) {
-      this.#setNext(name, { ...next, liars });
-      ledger.events.push({ type: "false-part", word, about: new Uint8Array(0) });
+    const faulty = new Set([...session.liars, index]);
+    if (!isDealingSound(message, config.configuration)) {
+      this.#setSession(name, { ...session, liars: faulty });
+      ledger.events.push({ type: "false-part", word: message, about: new Uint8Array(0) });
       return undefined;
     }
-    if (now !== undefined && !isShareOf(says, now, place)) {
-      this.#setNext(name, { ...next, liars });
+    if (current !== undefined && !isShareOf(body, current, index)) {
+      this.#setSession(name, { ...session, liars: faulty });
       return "OTHER_SHARE";
     }
-    const dealings = new Map([...next.dealings, [place, word]]);
-    const enoughMs = dealings.size === needed ? ledger.state.tsMs : 0;
-    this.#setNext(name, { ...next, dealings, enoughMs });
+    const dealings = new Map([...session.dealings, [index, message]]);
+    const completeSinceMs = dealings.size === needed ? ledger.state.tsMs : 0;
+    this.#setSession(name, { ...session, dealings, enoughMs: completeSinceMs });
     this.#records.setKey(name, key);
     return undefined;
   }
 
-  /** Whether the previous holders still have their shares, so that a complaint about the current ones counts. */
+  /**
+   * Whether the previous holders still have their shares, so that a complaint about the current shares can be acted on.
+   */
   #isCorrectable({ epoch }: JointKey): boolean {
     const { ledger, config } = this.#records;
-    return epoch === this.#epoch && ledger.state.tsMs <= config.startMs + complainMs;
+    return epoch === this.#epoch && ledger.state.tsMs <= config.startMs + complaintWindowMs;
   }
 
-  #onAgrees(
-    { key: name, round, place, says }: KeyMessage<"agrees">,
+  #onConfirmation(
+    { key: name, round, place: index, says: body }: KeyMessage<"agrees">,
     key: JointKey,
   ): string | undefined {
     const isLate = round !== key.round;
     if (isLate && key.epoch !== this.#epoch) return "OTHER_EPOCH";
-    const [now, next] = [this.#now(name), this.#next(name)];
-    const shares = isLate ? now : next;
-    const isEnough = isLate || next.enoughMs > 0;
-    if (shares === undefined || !isEnough || !areDealers(shares, says.dealers))
+    const [current, session] = [this.#currentSharing(name), this.#session(name)];
+    const shares = isLate ? current : session;
+    const hasAllDealings = isLate || session.enoughMs > 0;
+    if (shares === undefined || !hasAllDealings || !areDealers(shares, body.dealers))
       return "OTHER_SHARE";
-    if (shares.agreed.has(place)) return "KNOWN_SHARE";
-    const agreed = new Set([...shares.agreed, place]);
-    if (now !== undefined && isLate) {
-      this.#records.setSharing(stateKeys.jointNow(name), { ...now, agreed });
-      // Nobody can complain any more.
-      if (agreed.size === now.holders.keys.length)
+    if (shares.agreed.has(index)) return "KNOWN_SHARE";
+    const confirmed = new Set([...shares.agreed, index]);
+    if (current !== undefined && isLate) {
+      this.#records.setSharing(stateKeys.jointNow(name), { ...current, agreed: confirmed });
+      // Every holder has confirmed, so no complaint can follow.
+      if (confirmed.size === current.holders.keys.length)
         this.#records.setSharing(stateKeys.jointBefore(name), undefined);
-    } else this.#setNext(name, { ...next, agreed });
+    } else this.#setSession(name, { ...session, agreed: confirmed });
     this.#records.setKey(name, key);
     this.#finishIfDue(name);
     return undefined;
   }
 
-  *#onComplains(word: KeyMessage<"complains">, key: JointKey): Steps<string | undefined> {
+  *#onComplaint(message: KeyMessage<"complains">, key: JointKey): Steps<string | undefined> {
     const { ledger, config } = this.#records;
-    const { key: name, says, round } = word;
+    const { key: name, says: body, round } = message;
     const isLate = round !== key.round;
     if (isLate && !this.#isCorrectable(key)) return "OTHER_EPOCH";
-    const dealt = (isLate ? this.#now(name) : this.#next(name))?.dealings.get(says.dealer);
-    if (dealt === undefined || jointWordId(dealt) !== says.dealing) return "NOT_PENDING";
+    const dealing = (isLate ? this.#currentSharing(name) : this.#session(name))?.dealings.get(
+      body.dealer,
+    );
+    if (dealing === undefined || jointWordId(dealing) !== body.dealing) return "NOT_PENDING";
     yield dealingWork;
-    const liar = liarIn(word, dealt, config.configuration);
-    // There is nobody else from whom the writers could get an imported key.
-    if (dealt.place === 0) return liar === word ? "NOT_PROVEN" : void this.#records.forget(name);
-    ledger.events.push({ type: "false-part", word, about: encodeJointWord(dealt) });
-    if (liar === word) return undefined;
-    return isLate ? this.#revert(name, key, says.dealer) : this.#exclude(name, key, says.dealer);
+    const offender = liarIn(message, dealing, config.configuration);
+    // Only its owner can deal an imported key, so an invalid dealing ends the import.
+    if (dealing.place === 0)
+      return offender === message ? "NOT_PROVEN" : void this.#records.forget(name);
+    ledger.events.push({ type: "false-part", word: message, about: encodeJointWord(dealing) });
+    if (offender === message) return undefined;
+    return isLate ? this.#revert(name, key, body.dealer) : this.#exclude(name, key, body.dealer);
   }
 
-  /** Removes a liar's dealing. Another writer deals instead. */
-  #exclude(name: string, key: JointKey, liar: number): undefined {
-    const next = this.#next(name);
-    const dealings = new Map([...next.dealings].filter(([place]) => place !== liar));
-    const liars = new Set([...next.liars, liar]);
-    this.#setNext(name, { ...next, dealings, liars, agreed: new Set(), enoughMs: 0 });
+  /** Removes a faulty dealer's dealing. Another writer deals instead. */
+  #exclude(name: string, key: JointKey, offender: number): undefined {
+    const session = this.#session(name);
+    const dealings = new Map([...session.dealings].filter(([index]) => index !== offender));
+    const faulty = new Set([...session.liars, offender]);
+    this.#setSession(name, { ...session, dealings, liars: faulty, agreed: new Set(), enoughMs: 0 });
     this.#records.setKey(name, key);
   }
 
-  /** Has the previous holders reshare once more, without those that dealt wrong shares. */
-  #revert(name: string, key: JointKey, liar: number): string | undefined {
-    const liars = new Set([...(this.#now(name)?.liars ?? []), liar]);
-    const before = this.#records.sharing(stateKeys.jointBefore(name));
-    if (before === undefined) return "NOT_PENDING";
-    this.#records.setSharing(stateKeys.jointNow(name), before);
+  /** Restores the previous sharing, whose holders then reshare again without the dealers of invalid shares. */
+  #revert(name: string, key: JointKey, offender: number): string | undefined {
+    const faulty = new Set([...(this.#currentSharing(name)?.liars ?? []), offender]);
+    const previous = this.#records.sharing(stateKeys.jointBefore(name));
+    if (previous === undefined) return "NOT_PENDING";
+    this.#records.setSharing(stateKeys.jointNow(name), previous);
     this.#records.setSharing(stateKeys.jointBefore(name), undefined);
-    this.#setNext(name, { ...emptySession(this.#epoch), liars });
+    this.#setSession(name, { ...emptySession(this.#epoch), liars: faulty });
     this.#records.signings.forgetOpen(name);
-    this.#records.setKey(name, { ...key, epoch: before.epoch, round: key.round + 1 });
+    this.#records.setKey(name, { ...key, epoch: previous.epoch, round: key.round + 1 });
     return undefined;
   }
 
-  /** Installs the new shares once all holders have confirmed them, or a quorum has and the others had time to. */
+  /** Installs the new shares once all holders have confirmed them, or a quorum has and the others have timed out. */
   #finishIfDue(name: string): void {
     const { jointKeys, tsMs, convicted, policy } = this.#records.ledger.state;
     const key = jointKeys.get(name);
-    const next = this.#next(name);
-    if (key === undefined || next.enoughMs === 0) return;
+    const session = this.#session(name);
+    if (key === undefined || session.enoughMs === 0) return;
     const holders = signersOf(this.#records.config.configuration);
-    const isAll = holders.keys.every((_, i) => next.agreed.has(i + 1) || convicted.has(Author(i)));
-    const isTime = next.agreed.size >= holders.needs && tsMs >= quorumSufficesAtMs(key, next);
-    const isNamed = key.round > 0 || policy.publishers.length < limits.publishersMax;
-    if ((!isAll && !isTime) || !isNamed) return;
-    const now = this.#now(name);
-    this.#records.install([name, key], next, isAll || now === undefined ? [] : [now]);
+    const isUnanimous = holders.keys.every(
+      (_, i) => session.agreed.has(i + 1) || convicted.has(Author(i)),
+    );
+    const isQuorumDue =
+      session.agreed.size >= holders.needs && tsMs >= quorumSufficesAtMs(key, session);
+    const fitsPolicy = key.round > 0 || policy.publishers.length < limits.publishersMax;
+    if ((!isUnanimous && !isQuorumDue) || !fitsPolicy) return;
+    const current = this.#currentSharing(name);
+    this.#records.install(
+      [name, key],
+      session,
+      isUnanimous || current === undefined ? [] : [current],
+    );
   }
 
   advance(name: string, key: JointKey): void {
-    const before = stateKeys.jointBefore(name);
+    const fallbackKey = stateKeys.jointBefore(name);
     if (key.round === 0 || key.epoch !== this.#epoch) this.#finishIfDue(name);
-    else if (!this.#isCorrectable(key) && this.#records.ledger.get(before))
-      this.#records.setSharing(before, undefined);
+    else if (!this.#isCorrectable(key) && this.#records.ledger.get(fallbackKey))
+      this.#records.setSharing(fallbackKey, undefined);
   }
 }
 
-/** Whether these writers, and no others, dealt the shares. */
+/** Whether exactly these writers dealt the shares. */
 function areDealers({ dealings }: Pick<Custody, "dealings">, dealers: readonly number[]): boolean {
-  return dealings.size === dealers.length && dealers.every((place) => dealings.has(place));
+  return dealings.size === dealers.length && dealers.every((index) => dealings.has(index));
 }

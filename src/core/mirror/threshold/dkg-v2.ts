@@ -26,7 +26,7 @@ import {
 } from "./messages.ts";
 import { areSameRecipients } from "./share-keys.ts";
 
-/** Order time for which a complete session waits for the last confirmations, milliseconds. */
+/** How long a session with all its dealings waits for the last confirmations. Order time, milliseconds. */
 const confirmMs = 2000;
 
 interface Committee {
@@ -34,20 +34,24 @@ interface Committee {
   readonly state: Pick<MirrorState, "convicted">;
 }
 
-/** Number of writers that confirmed their shares, or are convicted and need not. */
-function settled({ agreed }: Pick<Custody, "agreed">, { state, configuration }: Committee): number {
-  return configuration.members.filter((_, i) => agreed.has(i + 1) || state.convicted.has(Author(i)))
-    .length;
+/** Counts the writers that have confirmed their shares, or are convicted and need not confirm. */
+function countSettled(
+  { agreed: confirmed }: Pick<Custody, "agreed">,
+  { state, configuration }: Committee,
+): number {
+  return configuration.members.filter(
+    (_, i) => confirmed.has(i + 1) || state.convicted.has(Author(i)),
+  ).length;
 }
 
-/** Whether honest writers alone can sign with these shares, although f of the confirmations may be lies. */
+/** Whether the honest writers alone can sign with these shares, even if f of the confirmations are false. */
 export function isConfirmed(shares: Pick<Custody, "agreed">, committee: Committee): boolean {
   const { faults } = committee.configuration;
   const quorum = quorumOf(faults);
-  return shares.agreed.size >= quorum && settled(shares, committee) >= quorum + faults.f;
+  return shares.agreed.size >= quorum && countSettled(shares, committee) >= quorum + faults.f;
 }
 
-/** Order time from which a session is finished; `undefined` while it lacks dealings or confirmations. */
+/** The order time at which a session finishes; `undefined` while it lacks dealings or confirmations. */
 export function finishesAtMs(
   key: JointKey,
   session: Handover,
@@ -55,15 +59,17 @@ export function finishesAtMs(
 ): number | undefined {
   const { faults } = committee.configuration;
   if (session.enoughMs === 0 || session.agreed.size < quorumOf(faults)) return undefined;
-  // A new key has no earlier sharing to fall back on. The owner of an imported one has dealt right shares to enough writers.
+  // A new key has no earlier sharing to fall back on. For an imported key, the owner dealt valid shares to enough
+  // writers.
   const isNew = key.round === 0 && !session.dealings.has(0);
   if (isNew && key.dkg?.allowsAbsent !== true && !isConfirmed(session, committee)) return undefined;
-  return session.enoughMs + (settled(session, committee) === faults.n ? 0 : confirmMs);
+  return session.enoughMs + (countSettled(session, committee) === faults.n ? 0 : confirmMs);
 }
 
 /**
- * Key generation and resharing from protocol version 2 on (`docs/spec/threshold-keys.md`). Silence is never consent: a
- * new key waits for the confirmations, and a reshared key keeps an earlier sharing until it has them.
+ * The DKG (PedPoP) and resharing from protocol version 2 on (`docs/spec/threshold-keys.md`). A missing complaint never
+ * counts as a confirmation: a new key waits for confirmations, and a reshared key keeps an earlier sharing until it has
+ * them.
  */
 export class SharingV2 implements SharingRules {
   readonly #records: KeyRecords;
@@ -91,30 +97,30 @@ export class SharingV2 implements SharingRules {
     return isKind(message, "blames") ? this.#onBlame(message, key) : "UNKNOWN_MESSAGE";
   }
 
-  #nodeKeyOf({ epoch, place }: SignedJointWord): PublicKey {
-    const member = this.#records.config.configurationOf(epoch)?.members[place - 1];
+  #senderNodeKey({ epoch, place: index }: SignedJointWord): PublicKey {
+    const member = this.#records.config.configurationOf(epoch)?.members[index - 1];
     return defined(member, "the sender of a message was verified").nodeKey;
   }
 
   *#onDealing(message: KeyMessage<"deals">, key: JointKey): Steps<string | undefined> {
     const { ledger, config } = this.#records;
     const { configuration } = config;
-    const { key: name, place, says } = message;
-    if (says.to !== configurationDigest(configuration)) return "OTHER_EPOCH";
-    if (excludedIn(key, configuration.epoch).includes(this.#nodeKeyOf(message)))
+    const { key: name, place: index, says: body } = message;
+    if (body.to !== configurationDigest(configuration)) return "OTHER_EPOCH";
+    if (excludedIn(key, configuration.epoch).includes(this.#senderNodeKey(message)))
       return "KNOWN_LIAR";
-    const session = this.#read(name).sessions.find((one) => isForSession(message, one));
+    const session = this.#read(name).sessions.find((candidate) => isForSession(message, candidate));
     if (session === undefined) return "OTHER_SHARE";
     const needed = dealingsNeeded(session.source, session, config);
-    if (session.dealings.size >= needed || session.dealings.has(place)) return "KNOWN_SHARE";
+    if (session.dealings.size >= needed || session.dealings.has(index)) return "KNOWN_SHARE";
     yield dealingWork * Math.ceil(configuration.members.length / 4);
     if (!isDealingSound(message, configuration)) {
       ledger.events.push({ type: "false-part", word: message, about: new Uint8Array(0) });
       return this.#exclude(message, key);
     }
-    const dealings = new Map([...session.dealings, [place, message]]);
-    const enoughMs = dealings.size === needed ? Math.max(1, ledger.state.tsMs) : 0;
-    this.#records.setSession(session.storeKey, { ...session, dealings, enoughMs });
+    const dealings = new Map([...session.dealings, [index, message]]);
+    const completeSinceMs = dealings.size === needed ? Math.max(1, ledger.state.tsMs) : 0;
+    this.#records.setSession(session.storeKey, { ...session, dealings, enoughMs: completeSinceMs });
     this.#records.setKey(name, key);
     return undefined;
   }
@@ -122,27 +128,30 @@ export class SharingV2 implements SharingRules {
   /** Ignores a dealer's further dealings in this epoch, so that it cannot make the writers reshare forever. */
   #exclude(dealing: SignedJointWord, key: JointKey): undefined {
     const { epoch } = this.#records.config.configuration;
-    const dealers = new Set([...excludedIn(key, epoch), this.#nodeKeyOf(dealing)]);
+    const dealers = new Set([...excludedIn(key, epoch), this.#senderNodeKey(dealing)]);
     const excluded = [...dealers].slice(-excludedMax);
     const allowsAbsent = key.dkg?.allowsAbsent === true;
     this.#records.setKey(dealing.key, { ...key, dkg: { allowsAbsent, excluded, epoch } });
   }
 
   #onConfirmation(
-    { key: name, place, says }: KeyMessage<"confirms">,
+    { key: name, place: index, says: body }: KeyMessage<"confirms">,
     key: JointKey,
   ): string | undefined {
     const { current, sessions } = this.#read(name);
-    const isMeant = ({ dealings }: Pick<Custody, "dealings">): boolean =>
-      transcriptOf(dealings) === says.transcript;
-    const session = sessions.find((one) => one.enoughMs > 0 && isMeant(one));
-    const isLate = current?.epoch === this.#view.configuration.epoch && isMeant(current);
+    const hasTranscript = ({ dealings }: Pick<Custody, "dealings">): boolean =>
+      transcriptOf(dealings) === body.transcript;
+    const session = sessions.find(
+      (candidate) => candidate.enoughMs > 0 && hasTranscript(candidate),
+    );
+    const isLate = current?.epoch === this.#view.configuration.epoch && hasTranscript(current);
     const shares = isLate ? current : session;
     if (shares === undefined) return "OTHER_SHARE";
-    if (shares.agreed.has(place)) return "KNOWN_SHARE";
-    const agreed = new Set([...shares.agreed, place]);
-    if ("storeKey" in shares) this.#records.setSession(shares.storeKey, { ...shares, agreed });
-    else this.#updateCurrent(name, { ...shares, agreed });
+    if (shares.agreed.has(index)) return "KNOWN_SHARE";
+    const confirmed = new Set([...shares.agreed, index]);
+    if ("storeKey" in shares)
+      this.#records.setSession(shares.storeKey, { ...shares, agreed: confirmed });
+    else this.#updateCurrent(name, { ...shares, agreed: confirmed });
     this.#records.setKey(name, key);
     return undefined;
   }
@@ -155,37 +164,37 @@ export class SharingV2 implements SharingRules {
 
   #onBlame(message: KeyMessage<"blames">, key: JointKey): string | undefined {
     const { ledger, config } = this.#records;
-    const { key: name, place, says } = message;
-    // Nobody counts on the share of a convicted writer.
-    if (ledger.state.convicted.has(Author(place - 1))) return "KNOWN_LIAR";
+    const { key: name, place: index, says: body } = message;
+    // Signing does not rely on the share of a convicted writer.
+    if (ledger.state.convicted.has(Author(index - 1))) return "KNOWN_LIAR";
     const { current, sessions } = this.#read(name);
     const candidates =
       current?.epoch === config.configuration.epoch ? [...sessions, current] : sessions;
     const shares = candidates.find(({ dealings }) => {
-      const dealing = dealings.get(says.dealer);
+      const dealing = dealings.get(body.dealer);
       return (
-        dealing !== undefined && isDkgMessage(dealing) && jointWordId(dealing) === says.dealing
+        dealing !== undefined && isDkgMessage(dealing) && jointWordId(dealing) === body.dealing
       );
     });
-    const dealing = shares?.dealings.get(says.dealer);
+    const dealing = shares?.dealings.get(body.dealer);
     if (shares === undefined || dealing === undefined) return "NOT_PENDING";
-    if (shares.agreed.has(place) || shares.liars.has(says.dealer)) return "KNOWN_SHARE";
+    if (shares.agreed.has(index) || shares.liars.has(body.dealer)) return "KNOWN_SHARE";
     const isProven = liarIn(message, dealing, config.configuration) === dealing;
     const isImport = dealing.place === 0;
     if (!isImport)
       ledger.events.push({ type: "false-part", word: message, about: encodeJointWord(dealing) });
     if (!isProven) return "NOT_PROVEN";
-    // Nobody else can deal an imported key. Once it is in use, the holders of right shares reshare it.
+    // Only its owner can deal an imported key. Once the key is in use, the holders of valid shares reshare it.
     if (isImport && key.round === 0) return void this.#records.forget(name);
-    this.#removeDealing(name, shares, says.dealer);
+    this.#removeDealing(name, shares, body.dealer);
     return isImport ? void this.#records.setKey(name, key) : this.#exclude(dealing, key);
   }
 
-  /** A session goes on without a wrong dealing. Installed shares keep signing until a resharing replaces them. */
+  /** A session continues without the invalid dealing. Installed shares keep signing until a resharing replaces them. */
   #removeDealing(name: string, shares: Session | Custody, dealer: number): void {
     if (!("storeKey" in shares))
       return this.#updateCurrent(name, { ...shares, liars: new Set([...shares.liars, dealer]) });
-    const dealings = new Map([...shares.dealings].filter(([place]) => place !== dealer));
+    const dealings = new Map([...shares.dealings].filter(([index]) => index !== dealer));
     const session = { ...shares, dealings, agreed: new Set<number>(), enoughMs: 0 };
     this.#records.setSession(shares.storeKey, session);
   }
@@ -197,52 +206,64 @@ export class SharingV2 implements SharingRules {
     const repairs = Array.from({ length: fallbacksMax }, (_, slot) =>
       stateKeys.jointRepair(name, slot),
     );
-    const hasSession = [stateKeys.jointNext(name), ...repairs].some((one) => ledger.get(one));
+    const hasSession = [stateKeys.jointNext(name), ...repairs].some((storeKey) =>
+      ledger.get(storeKey),
+    );
     const hasConviction = ledger.events.some(({ type }) => type === "convicted");
     // Most batches end here, without decoding anything.
     if (!hasSession && !hasConviction) return;
     const { sessions, ...sharings } = this.#read(name);
     const finished = sessions.find(
-      (one) => tsMs >= (finishesAtMs(key, one, this.#view) ?? Infinity),
+      (session) => tsMs >= (finishesAtMs(key, session, this.#view) ?? Infinity),
     );
     if (finished !== undefined)
-      return this.#records.install([name, key], finished, this.#fallbacksFor(finished, sharings));
+      return this.#records.install(
+        [name, key],
+        finished,
+        this.#chooseFallbacks(finished, sharings),
+      );
     const { current, fallbacks } = sharings;
     if (hasConviction && fallbacks.length > 0 && current?.epoch === this.#view.configuration.epoch)
       this.#updateCurrent(name, current);
   }
 
   /**
-   * Chooses the sharings from which a finished session can be repeated if one of its shares turns out to be wrong. Nobody
-   * knows which confirmations were lies. So a sharing goes only if a newer one has the confirmations of the same writers,
-   * or to make room, and then the one with the fewest confirmations by present writers.
+   * Chooses the sharings from which resharing can be repeated if a share of the finished session turns out to be
+   * invalid. It is unknown which confirmations were false. So a sharing is dropped only if the same writers have
+   * confirmed a newer one, or if there are too many. In that case the one with the fewest confirmations by current
+   * writers is dropped.
    */
-  #fallbacksFor(finished: Session, { current, fallbacks }: Sharings): readonly Custody[] {
+  #chooseFallbacks(finished: Session, { current, fallbacks }: Sharings): readonly Custody[] {
     if (current === undefined || isConfirmed(finished, this.#view)) return [];
     const { configuration, configurationOf } = this.#records.config;
     const confirmers = ({
       epoch,
-      agreed,
+      agreed: confirmed,
     }: Pick<Custody, "epoch" | "agreed">): readonly PublicKey[] =>
       (configurationOf(epoch)?.members ?? []).flatMap(({ nodeKey }, i) =>
-        agreed.has(i + 1) ? [nodeKey] : [],
+        confirmed.has(i + 1) ? [nodeKey] : [],
       );
     const newest = confirmers(finished);
-    // A sharing without a fallback is the last one that was confirmed, or the first one.
-    const kept = [...fallbacks, current].filter(
-      (one, i) => i === 0 || !confirmers(one).every((key) => newest.includes(key)),
+    // The oldest sharing has no fallback: it is the last one that was fully confirmed, or the key's first one.
+    const retained = [...fallbacks, current].filter(
+      (sharing, i) => i === 0 || !confirmers(sharing).every((key) => newest.includes(key)),
     );
-    if (kept.length <= fallbacksMax) return kept;
+    if (retained.length <= fallbacksMax) return retained;
     const writers = new Set(configuration.members.map(({ nodeKey }) => nodeKey));
-    const counts = kept.map((one) => confirmers(one).filter((key) => writers.has(key)).length);
-    return kept.toSpliced(counts.indexOf(Math.min(...counts)), 1);
+    const counts = retained.map(
+      (sharing) => confirmers(sharing).filter((key) => writers.has(key)).length,
+    );
+    return retained.toSpliced(counts.indexOf(Math.min(...counts)), 1);
   }
 }
 
-/** Whether a dealing is for the recipients of a session, and shares what its dealer must share there. */
-function isForSession({ epoch, place, says }: KeyMessage<"deals">, session: Session): boolean {
+/** Whether a dealing is encrypted to a session's recipients and, in a resharing, shares the dealer's own share. */
+function isForSession(
+  { epoch, place: index, says: body }: KeyMessage<"deals">,
+  session: Session,
+): boolean {
   const { source, recipients } = session;
-  if (!areSameRecipients(says.encryption?.recipients, recipients)) return false;
+  if (!areSameRecipients(body.encryption?.recipients, recipients)) return false;
   if (source === undefined) return epoch === session.epoch;
-  return epoch === source.epoch && isShareOf(says, source, place);
+  return epoch === source.epoch && isShareOf(body, source, index);
 }

@@ -49,11 +49,11 @@ export interface WriterSecrets {
   readonly group: Digest;
   readonly random: (count: number) => Uint8Array;
   readonly nodeKey: Signer;
-  /** Returns the block key of this host with that public key, if it has it. */
+  /** Returns this host's block key with the given public key, if it has one. */
   readonly keyWith: (publicKey: PublicKey) => BlockKey | undefined;
   /** Returns the share that this host saved before it erased its block key, by {@link sharingId}. */
   readonly savedShare: (sharing: Digest) => KeyShare | undefined;
-  /** Called when this writer got a wrong share of a key, and cannot prove that safely. */
+  /** Called when this writer received an invalid share and cannot prove that safely. */
   readonly onCheated?: (key: string, dealing: Pick<JointWord, "epoch" | "place">) => void;
 }
 
@@ -64,7 +64,10 @@ export interface KeyContext extends Sharings {
   readonly view: KeyView & { readonly state: Pick<MirrorState, "convicted"> };
 }
 
-/** Queues a message under a name. `build` runs only if the name is new, and may find that nothing is to be sent. */
+/**
+ * Queues a message under a name. `build` runs only if the name is new, and returns `undefined` if there is nothing to
+ * send.
+ */
 export type Send = (name: string, build: () => Uint8Array | undefined) => void;
 
 /** A writer's index among some holders, with its block key. */
@@ -73,45 +76,54 @@ export interface Holder {
   readonly key: BlockKey;
 }
 
-/** Finds this host among holders that are named by their block keys. */
+/** Finds this host among holders that are identified by their block keys. */
 export function holderAmong(
   keys: readonly PublicKey[],
-  { keyWith }: Pick<WriterSecrets, "keyWith">,
+  { keyWith: findBlockKey }: Pick<WriterSecrets, "keyWith">,
 ): Holder | undefined {
   for (const [i, publicKey] of keys.entries()) {
-    const key = keyWith(publicKey);
+    const key = findBlockKey(publicKey);
     if (key !== undefined) return { place: i + 1, key };
   }
   return undefined;
 }
 
-/** Decrypts a holder's share of each dealing; `undefined` for a wrong one. */
+/** Decrypts a holder's share of each dealing; `undefined` for an invalid one. */
 function decryptAll(dealings: Words, holder: Holder): ReadonlyMap<number, bigint | undefined> {
   return new Map(
-    [...dealings].map(([dealer, word]) => {
-      if (!isKind(word, "deals")) return [dealer, undefined];
+    [...dealings].map(([dealer, message]) => {
+      if (!isKind(message, "deals")) return [dealer, undefined];
       return [
         dealer,
-        openNumber(word.says, { ...holder, about: aboutDealing(word, word.says.to) }),
+        openNumber(message.says, { ...holder, about: aboutDealing(message, message.says.to) }),
       ];
     }),
   );
 }
 
-/** Returns a holder's share of a key; `undefined` if a dealer cheated it, or it had announced no share keys. */
-export function decryptShare({ dealings, isAgain }: Custody, holder: Holder): KeyShare | undefined {
+/**
+ * Returns a holder's share of a key; `undefined` if a dealer sent it an invalid share, or it had announced no share
+ * keys.
+ */
+export function decryptShare(
+  { dealings, isAgain: isResharing }: Custody,
+  holder: Holder,
+): KeyShare | undefined {
   const shares = new Map<number, bigint>();
   for (const [dealer, share] of decryptAll(dealings, holder)) {
     if (share === undefined) return undefined;
     shares.set(dealer, share);
   }
-  return { place: holder.place, share: joinShares(shares, isAgain) };
+  return { place: holder.place, share: joinShares(shares, isResharing) };
 }
 
-/** Decrypted shares that are cached. */
+/** The number of decrypted shares that are cached. */
 const sharesMax = 64;
 
-/** A writer's part in the DKG: it deals, and it confirms the shares that it received, or blames their dealer. */
+/**
+ * A writer's side of the DKG and of resharing: it deals, and it confirms the shares that it received or blames their
+ * dealer.
+ */
 export class KeyDealer {
   readonly #secrets: WriterSecrets;
   readonly #shares = new BoundedMap<Digest, KeyShare | undefined>(sharesMax, "oldest");
@@ -120,7 +132,7 @@ export class KeyDealer {
     this.#secrets = secrets;
   }
 
-  /** This writer's share in a sharing, if it has a right one. */
+  /** This writer's share in a sharing, if it has a valid one. */
   shareIn(sharing: Custody): KeyShare | undefined {
     const id = sha256Text(`${sharingId(sharing)} ${sharing.epoch}`);
     const holder = holderAmong(sharing.holders.keys, this.#secrets);
@@ -130,8 +142,8 @@ export class KeyDealer {
   }
 
   /**
-   * Queues what this writer owes to the DKG of a key; dealings only if `mayDeal`. Returns the order time at which a
-   * session finishes without a further message, or infinity.
+   * Queues this writer's outstanding DKG messages for a key; dealings only if `mayDeal`. Returns the order time at
+   * which a session finishes without a further message, or infinity.
    */
   poll(context: KeyContext, send: Send, mayDeal: boolean): number {
     const { name, key, current, view } = context;
@@ -140,7 +152,7 @@ export class KeyDealer {
       if (mayDeal) this.#deal(context, session, send);
       if (session.enoughMs > 0) this.#verify(context, { ...session, round: key.round }, send);
     }
-    // A proven wrong share needs no second proof: the key is being reshared.
+    // A share that is proven invalid needs no second proof: the key is already being reshared.
     const isV2 = hasRule("shareKeys", view.state);
     if (current?.epoch === view.configuration.epoch && !(isV2 && current.liars.size > 0))
       this.#verify(context, { ...current, round: key.round - 1 }, send);
@@ -151,14 +163,14 @@ export class KeyDealer {
   #deal({ name, key, view }: KeyContext, session: Session, send: Send): void {
     const { group, random, nodeKey } = this.#secrets;
     const { configuration } = view;
-    const { source, recipients, dealings, liars } = session;
+    const { source, recipients, dealings, liars: faulty } = session;
     if (dealings.size >= dealingsNeeded(source, session, view)) return;
     if (excludedIn(key, configuration.epoch).includes(nodeKey.publicKey)) return;
     const holder = holderAmong((source?.holders ?? signersOf(configuration)).keys, this.#secrets);
     const own = source === undefined ? holder : this.shareIn(source);
     const signer = holder?.key.signer ?? (recipients && nodeKey);
     if (own === undefined || signer === undefined) return;
-    if (dealings.has(own.place) || liars.has(own.place)) return;
+    if (dealings.has(own.place) || faulty.has(own.place)) return;
     const { epoch } = source ?? configuration;
     const dealer = { key: name, made: key.by, round: key.round, epoch, place: own.place };
     const inputs = [
@@ -169,19 +181,23 @@ export class KeyDealer {
     ];
     send(`deal ${name} ${key.round} ${sha256Text(inputs.join(" "))}`, () => {
       const secret = "share" in own ? own.share : randomNumber(random);
-      const says = dealTo(secret, dealer, { to: configuration, recipients, random });
-      return signJointWord({ ...dealer, says }, signer, group);
+      const body = dealTo(secret, dealer, { to: configuration, recipients, random });
+      return signJointWord({ ...dealer, says: body }, signer, group);
     });
   }
 
   #verify(
     { name, key, view }: KeyContext,
-    { dealings, agreed, round }: Pick<Custody, "dealings" | "agreed"> & { readonly round: number },
+    {
+      dealings,
+      agreed: confirmed,
+      round,
+    }: Pick<Custody, "dealings" | "agreed"> & { readonly round: number },
     send: Send,
   ): void {
     const { configuration, state } = view;
     const holder = holderAmong(signersOf(configuration).keys, this.#secrets);
-    if (holder === undefined || agreed.has(holder.place)) return;
+    if (holder === undefined || confirmed.has(holder.place)) return;
     const sender = {
       key: name,
       made: key.by,
@@ -190,25 +206,32 @@ export class KeyDealer {
       place: holder.place,
     };
     send(`verify ${name} ${round} ${transcriptOf(dealings)}`, () => {
-      const says = this.#verdict(dealings, holder, hasRule("shareKeys", state));
-      return says && signJointWord({ ...sender, says }, holder.key.signer, this.#secrets.group);
+      const body = this.#verdict(dealings, holder, hasRule("shareKeys", state));
+      return (
+        body && signJointWord({ ...sender, says: body }, holder.key.signer, this.#secrets.group)
+      );
     });
   }
 
-  /** A holder's response to complete dealings; `undefined` if its share is wrong and it cannot prove that safely. */
+  /**
+   * A holder's response to a complete set of dealings; `undefined` if its share is invalid and it cannot prove that
+   * safely.
+   */
   #verdict(dealings: Words, holder: Holder, isV2: boolean): JointSaying | undefined {
     const recipient = recipientsOf({ dealings })?.[holder.place - 1];
     if (recipient && recipient !== deriveShareKey(holder.key, "dkg").publicKey) return undefined;
     const [dealer] =
       [...decryptAll(dealings, holder)].find(([, share]) => share === undefined) ?? [];
-    const wrong = dealer === undefined ? undefined : dealings.get(dealer);
-    if (wrong === undefined && !isV2) return { kind: "agrees", dealers: [...dealings.keys()] };
-    if (wrong === undefined) return { kind: "confirms", transcript: transcriptOf(dealings) };
-    if (!isKind(wrong, "deals")) return undefined;
-    const about = aboutDealing(wrong, wrong.says.to);
-    const proof = blame(wrong.says, { ...holder, about }, this.#secrets.random);
-    if (proof === undefined) this.#secrets.onCheated?.(wrong.key, wrong);
-    return proof && { kind: "blames", dealer: wrong.place, dealing: jointWordId(wrong), ...proof };
+    const invalid = dealer === undefined ? undefined : dealings.get(dealer);
+    if (invalid === undefined && !isV2) return { kind: "agrees", dealers: [...dealings.keys()] };
+    if (invalid === undefined) return { kind: "confirms", transcript: transcriptOf(dealings) };
+    if (!isKind(invalid, "deals")) return undefined;
+    const context = aboutDealing(invalid, invalid.says.to);
+    const proof = blame(invalid.says, { ...holder, about: context }, this.#secrets.random);
+    if (proof === undefined) this.#secrets.onCheated?.(invalid.key, invalid);
+    return (
+      proof && { kind: "blames", dealer: invalid.place, dealing: jointWordId(invalid), ...proof }
+    );
   }
 }
 

@@ -34,15 +34,20 @@ import {
   type SignedJointWord,
 } from "./messages.ts";
 
-const most = limits.committeeWritersMax;
+const writersMax = limits.committeeWritersMax;
 
-/** Evidence of a wrong part: the signature that it is for, among those of its attempt. */
+/**
+ * Encodes the evidence for an invalid signature share: the attempt for message `i`, and the digests of all its
+ * messages.
+ */
 export function encodeWrongPart(attempt: Attempt, i: number): Uint8Array {
-  const ids = attempt.messages.map((_, one) => fromHex(attemptPartId(partOf(attempt, one))));
+  const ids = attempt.messages.map((_, position) =>
+    fromHex(attemptPartId(partOf(attempt, position))),
+  );
   return encode([i, ids, attemptPartValue(partOf(attempt, i))]);
 }
 
-function readWrongPart(encoded: Uint8Array): Result<{
+function readInvalidShareEvidence(encoded: Uint8Array): Result<{
   readonly i: number;
   readonly ids: readonly Digest[];
   readonly part: AttemptPart;
@@ -50,14 +55,14 @@ function readWrongPart(encoded: Uint8Array): Result<{
   return read(
     encoded,
     (value, what) => {
-      const [i, ids, part] = fields(3)(value, what);
-      const [key, coefficients, message, signers] = fields(4)(part, `${what}.part`);
+      const [i, ids, attempt] = fields(3)(value, what);
+      const [key, coefficients, message, signers] = fields(4)(attempt, `${what}.part`);
       return {
         i: natural(messagesMax)(i, `${what}.i`),
         ids: list(digest, messagesMax)(ids, `${what}.ids`),
         part: {
           publicKey: exactBytes(32)(key, `${what}.publicKey`),
-          coefficients: list(exactBytes(32), most)(coefficients, `${what}.coefficients`),
+          coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
           message: bytes(limits.messageBytesMax / 4)(message, `${what}.message`),
           signers: byPlace(exactBytes(commitmentBytes))(signers, `${what}.signers`),
         },
@@ -68,72 +73,83 @@ function readWrongPart(encoded: Uint8Array): Result<{
 }
 
 /**
- * Who lied, if anybody did: whoever said a word, or the dealer of whom it complains. `about` is what the word refers to.
- * Everybody can tell, given the epochs of a network.
+ * Returns the message that proves its signer faulty, if there is one: this message, or the dealing that it accuses.
+ * `subject` is the dealing or attempt to which the message refers. Anyone who knows a network's epochs can check this.
  */
 export function liarAbout(
-  word: SignedJointWord,
-  about: Uint8Array,
-  of: {
-    readonly isSigned: (word: SignedJointWord) => boolean;
+  message: SignedJointWord,
+  subject: Uint8Array,
+  network: {
+    readonly isSigned: (message: SignedJointWord) => boolean;
     readonly configurationOf: (digest: Digest) => EpochConfiguration | undefined;
   },
 ): SignedJointWord | undefined {
-  const { says } = word;
-  if (says.kind === "deals") {
-    const to = of.configurationOf(says.to);
-    return to !== undefined && !isDealingSound(word, to) ? word : undefined;
+  const { says: body } = message;
+  if (body.kind === "deals") {
+    const to = network.configurationOf(body.to);
+    return to !== undefined && !isDealingSound(message, to) ? message : undefined;
   }
-  if (isAccusation(word)) return liarOfTwo(word, readJointWord(about), of);
-  return says.kind === "signs" && isWrong(word, says, about) ? word : undefined;
+  if (isAccusation(message)) return judgeAccusation(message, readJointWord(subject), network);
+  return body.kind === "signs" && hasInvalidSignatureShare(message, body, subject)
+    ? message
+    : undefined;
 }
 
-/** Whether evidence shows a wrong part of a signer. */
-function isWrong(
-  { place }: SignedJointWord,
-  says: Extract<JointSaying, { kind: "signs" }>,
-  about: Uint8Array,
+/** Whether the evidence proves that one of the signer's signature shares is invalid. */
+function hasInvalidSignatureShare(
+  { place: index }: SignedJointWord,
+  body: Extract<JointSaying, { kind: "signs" }>,
+  subject: Uint8Array,
 ): boolean {
-  const wrong = readWrongPart(about);
-  if (!wrong.ok) return false;
-  const { i, ids, part } = wrong.value;
-  const isMeant = attemptIdOf(ids) === says.attempt && attemptPartId(part) === ids[i];
-  const said = isMeant && part.signers.has(place) ? says.parts[i] : undefined;
-  return said !== undefined && isAttemptPartSound(part) && !isRightPart(part, place, said);
+  const evidence = readInvalidShareEvidence(subject);
+  if (!evidence.ok) return false;
+  const { i, ids, part: attempt } = evidence.value;
+  const isSameAttempt = attemptIdOf(ids) === body.attempt && attemptPartId(attempt) === ids[i];
+  const signatureShare = isSameAttempt && attempt.signers.has(index) ? body.parts[i] : undefined;
+  return (
+    signatureShare !== undefined &&
+    isAttemptPartSound(attempt) &&
+    !isRightPart(attempt, index, signatureShare)
+  );
 }
 
 type Accusation = KeyMessage<"complains" | "blames">;
 
-function isAccusation(word: SignedJointWord): word is Accusation {
-  return word.says.kind === "complains" || word.says.kind === "blames";
+function isAccusation(message: SignedJointWord): message is Accusation {
+  return message.says.kind === "complains" || message.says.kind === "blames";
 }
 
-function liarOfTwo(
+function judgeAccusation(
   complaint: Accusation,
-  dealt: ReturnType<typeof readJointWord>,
+  dealing: ReturnType<typeof readJointWord>,
   { isSigned, configurationOf }: Parameters<typeof liarAbout>[2],
 ): SignedJointWord | undefined {
-  if (!dealt.ok || dealt.value.says.kind !== "deals") return undefined;
-  if (isDkgMessage(complaint) !== isDkgMessage(dealt.value)) return undefined;
-  const { key, place, says } = dealt.value;
-  const to = configurationOf(says.to);
-  const isNamed = jointWordId(dealt.value) === complaint.says.dealing;
-  const isAboutIt = isNamed && key === complaint.key && place === complaint.says.dealer;
-  // Nobody else may speak for the holder, and nothing but a sound dealing can be compared.
-  if (!isAboutIt || to?.epoch !== complaint.epoch || !isSigned(dealt.value)) return undefined;
-  return isDealingSound(dealt.value, to) ? liarIn(complaint, dealt.value, to) : undefined;
+  if (!dealing.ok || dealing.value.says.kind !== "deals") return undefined;
+  if (isDkgMessage(complaint) !== isDkgMessage(dealing.value)) return undefined;
+  const { key, place: index, says: body } = dealing.value;
+  const to = configurationOf(body.to);
+  const hasAccusedId = jointWordId(dealing.value) === complaint.says.dealing;
+  const isAccused = hasAccusedId && key === complaint.key && index === complaint.says.dealer;
+  // The accuser must be a recipient of the dealing, and only a sound dealing can be judged.
+  if (!isAccused || to?.epoch !== complaint.epoch || !isSigned(dealing.value)) return undefined;
+  return isDealingSound(dealing.value, to) ? liarIn(complaint, dealing.value, to) : undefined;
 }
 
-/** Who of two lied: a dealer about a share, or its holder, who complains. */
+/**
+ * Decides a complaint. Returns the dealing if the share is invalid, and otherwise the complaint, which is then false.
+ */
 export function liarIn(
   complaint: Accusation,
-  dealt: SignedJointWord,
+  dealing: SignedJointWord,
   to: EpochConfiguration,
 ): SignedJointWord {
-  const { says, place } = complaint;
-  assert(dealt.says.kind === "deals", "the accusation is about a dealing");
-  const by = dealt.says.encryption?.recipients[place - 1] ?? to.members[place - 1]?.blockKey;
-  assert(by !== undefined, "the holder is a writer");
-  const about = aboutDealing(dealt, dealt.says.to);
-  return isWronged(dealt.says, says, { place, by, about }) === true ? dealt : complaint;
+  const { says: body, place: index } = complaint;
+  assert(dealing.says.kind === "deals", "the accusation is about a dealing");
+  const holderKey =
+    dealing.says.encryption?.recipients[index - 1] ?? to.members[index - 1]?.blockKey;
+  assert(holderKey !== undefined, "the holder is a writer");
+  const context = aboutDealing(dealing, dealing.says.to);
+  return isWronged(dealing.says, body, { place: index, by: holderKey, about: context }) === true
+    ? dealing
+    : complaint;
 }

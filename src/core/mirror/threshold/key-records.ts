@@ -18,21 +18,21 @@ import {
 import { type SignedJointWord, signersOf } from "./messages.ts";
 import type { Signings } from "./signings.ts";
 
-/** Earlier sharings that a key keeps at most. */
+/** The maximum number of earlier sharings that a key keeps. */
 export const fallbacksMax = 3;
 
-/** A session in which nobody has dealt yet. */
+/** A DKG session without any dealings. */
 export function emptySession(epoch: number): Handover {
   return { epoch, dealings: new Map(), liars: new Set(), agreed: new Set(), enoughMs: 0 };
 }
 
-/** The stored session for the writers of an epoch; an empty one if another epoch began meanwhile. */
+/** Decodes the stored session of an epoch. Returns an empty one if the stored session is for another epoch. */
 export function handoverTo(stored: Uint8Array | undefined, epoch: number): Handover {
-  const found = stored && decodeHandover(stored);
-  return found?.epoch === epoch ? found : emptySession(epoch);
+  const session = stored && decodeHandover(stored);
+  return session?.epoch === epoch ? session : emptySession(epoch);
 }
 
-/** How many dealings a session takes: the owner's one, or one from each of a quorum of the dealers. */
+/** The number of dealings that a session needs: one for an import, otherwise a threshold of the dealers. */
 export function dealingsNeeded(
   source: Custody | undefined,
   session: Handover,
@@ -42,24 +42,24 @@ export function dealingsNeeded(
   return (source?.holders ?? signersOf(configuration)).needs;
 }
 
-/** What each dealer dealt. */
+/** Extracts the VSS dealings from their messages. */
 export function dealtIn(dealings: Words): ReadonlyMap<number, DealtNumber> {
   return new Map(
-    [...dealings].map(([place, { says }]) => {
-      assert(says.kind === "deals", "a session has only dealings");
-      return [place, says];
+    [...dealings].map(([index, { says: body }]) => {
+      assert(body.kind === "deals", "a session has only dealings");
+      return [index, body];
     }),
   );
 }
 
-/** Whether a dealing shares its dealer's own share. Any other secret would change the key. */
+/** Whether a resharing shares its dealer's own share. Any other secret would change the key. */
 export function isShareOf(
   { coefficients: [constant] }: DealtNumber,
   { coefficients }: Custody,
-  place: number,
+  index: number,
 ): boolean {
   return (
-    constant !== undefined && toHex(constant) === toHex(writeElement(shareAt(coefficients, place)))
+    constant !== undefined && toHex(constant) === toHex(writeElement(shareAt(coefficients, index)))
   );
 }
 
@@ -75,12 +75,12 @@ export class KeyRecords {
     this.signings = signings;
   }
 
-  /** Replaces or removes a key. Writers notice from its counter that they may have something to send. */
+  /** Replaces or removes a key. Its revision changes, which tells writers that they may have something to send. */
   setKey(name: string, key: JointKey | undefined): void {
-    const jointKeys = new Map(this.ledger.state.jointKeys);
-    if (key === undefined) jointKeys.delete(name);
-    else jointKeys.set(name, { ...key, words: key.words + 1 });
-    this.ledger.state = { ...this.ledger.state, jointKeys };
+    const thresholdKeys = new Map(this.ledger.state.jointKeys);
+    if (key === undefined) thresholdKeys.delete(name);
+    else thresholdKeys.set(name, { ...key, words: key.words + 1 });
+    this.ledger.state = { ...this.ledger.state, jointKeys: thresholdKeys };
   }
 
   sharing(storeKey: string): Custody | undefined {
@@ -105,7 +105,7 @@ export class KeyRecords {
     }
   }
 
-  /** Removes a key with all its records. Nobody can sign with it again. */
+  /** Deletes a key with all its records. It can never sign again. */
   forget(name: string): void {
     this.setSharing(stateKeys.jointNow(name), undefined);
     this.setSession(stateKeys.jointNext(name), undefined);
@@ -114,46 +114,56 @@ export class KeyRecords {
     this.setKey(name, undefined);
   }
 
-  /** Makes the shares of a finished session the current ones. `fallbacks` stay until they are confirmed. */
+  /**
+   * Makes the shares of a finished session the current ones. `fallbacks` are kept until the new shares are confirmed.
+   */
   install(
     [name, key]: readonly [string, JointKey],
-    { dealings, agreed, liars }: Handover,
+    { dealings, agreed: confirmed, liars: faulty }: Handover,
     fallbacks: readonly Custody[],
   ): void {
     const { configuration } = this.config;
     const { epoch } = configuration;
-    const isAgain = key.round > 0;
-    const coefficients = joinCoefficients(dealtIn(dealings), isAgain);
+    const isResharing = key.round > 0;
+    const coefficients = joinCoefficients(dealtIn(dealings), isResharing);
     const publicKey = PublicKey(toHex(coefficients[0] ?? new Uint8Array(32)));
     assert(isSoundKey(publicKey), "no dealer can cancel what others dealt");
-    assert(!isAgain || publicKey === key.publicKey, "new holders have the same key");
+    assert(!isResharing || publicKey === key.publicKey, "new holders have the same key");
     const holders = signersOf(configuration);
-    const sharing = { epoch, holders, dealings, isAgain, coefficients, agreed, liars };
+    const sharing = {
+      epoch,
+      holders,
+      dealings,
+      isAgain: isResharing,
+      coefficients,
+      agreed: confirmed,
+      liars: faulty,
+    };
     this.setSharing(stateKeys.jointNow(name), sharing);
     this.setFallbacks(name, fallbacks);
     this.setSession(stateKeys.jointNext(name), undefined);
     this.signings.forgetOpen(name);
     this.setKey(name, { ...key, publicKey, epoch, round: key.round + 1 });
-    if (!isAgain) this.#announce(name, publicKey, key.by);
+    if (!isResharing) this.#announce(name, publicKey, key.by);
   }
 
-  /** Names a new key in the policy, so that everybody can check which one it is. */
-  #announce(name: string, publicKey: PublicKey, by: Digest): void {
+  /** Adds a new key to the policy, so that clients can verify which public key has this name. */
+  #announce(name: string, publicKey: PublicKey, changeId: Digest): void {
     const { publishers } = this.ledger.state.policy;
-    // Meanwhile, somebody may have got rights with a key that is being imported. They would be lost.
-    if (publishers.some((one) => one.key === publicKey)) return this.forget(name);
+    // The key may have been granted permissions while it was being imported. The import would replace them.
+    if (publishers.some((publisher) => publisher.key === publicKey)) return this.forget(name);
     const policy = withJointKey(this.ledger.state.policy, { name, key: publicKey });
     this.ledger.state = { ...this.ledger.state, policy };
-    this.ledger.rise({ by, tree: "", changes: undefined, changesBytes: 0 });
+    this.ledger.rise({ by: changeId, tree: "", changes: undefined, changesBytes: 0 });
     this.ledger.events.push({ type: "joint-key", name, publicKey });
   }
 }
 
 /** The rules by which one protocol version generates and reshares keys. */
 export interface SharingRules {
-  /** Executes a message whose sender is verified. Returns a code if it changes nothing. */
+  /** Executes a message whose sender is verified. Returns an error code if it has no effect. */
   execute(message: SignedJointWord, key: JointKey): Steps<string | undefined>;
-  /** Does what is due for a key after all messages of a batch. */
+  /** Finishes a key's sessions that are due. Called after all messages of a batch. */
   advance(name: string, key: JointKey): void;
 }
 

@@ -17,28 +17,28 @@ interface SenderContext
   readonly state: Pick<MirrorState, "jointKeys" | "protocol">;
 }
 
-/** Returns a code unless a writer that may send this message now has signed it. */
+/** Returns an error code unless the message is signed by a writer that may send it now. */
 export function senderFault(message: SignedJointWord, context: SenderContext): string | undefined {
   const { configurationOf, verifier, group, state } = context;
-  // Released hosts cannot decode it.
+  // Hosts of protocol version 1 cannot decode it.
   if (isDkgMessage(message) && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
-  const { epoch, place, round } = message;
+  const { epoch, place: index, round } = message;
   const key = state.jointKeys.get(message.key);
   if (key === undefined || key.by !== message.made) return "NOT_PENDING";
   // A recipient may respond to the dealings of a session that has just finished.
   const isLate = isFromRecipient(message) && round === key.round - 1;
   if (round !== key.round && !isLate) return "OTHER_SHARE";
   const isCommittee = senderEpochs(message, key, context).includes(epoch);
-  const member = isCommittee ? configurationOf(epoch)?.members[place - 1] : undefined;
+  const member = isCommittee ? configurationOf(epoch)?.members[index - 1] : undefined;
   if (member === undefined) return "OTHER_EPOCH";
-  const isSigned = signingKeysOf(message, member).some((by) =>
-    isJointWordSigned(message, { by, verifier, group }),
+  const isSigned = signingKeysOf(message, member).some((signingKey) =>
+    isJointWordSigned(message, { by: signingKey, verifier, group }),
   );
   return isSigned ? undefined : "BAD_SIGNATURE";
 }
 
-function isFromRecipient({ says }: SignedJointWord): boolean {
-  return ["agrees", "complains", "confirms", "blames"].includes(says.kind);
+function isFromRecipient({ says: body }: SignedJointWord): boolean {
+  return ["agrees", "complains", "confirms", "blames"].includes(body.kind);
 }
 
 /** The epochs whose writers may send a message. */

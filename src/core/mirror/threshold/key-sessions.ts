@@ -9,7 +9,10 @@ import { dealtIn, emptySession, fallbacksMax, handoverTo } from "./key-records.t
 import { type Custody, decodeCustody, type Handover, type JointKey } from "./key-state.ts";
 import { areSameRecipients, recipientsIn } from "./share-keys.ts";
 
-/** What decides which DKG sessions are open. Execution and the writers derive them from it in the same way. */
+/**
+ * The state that determines which DKG sessions are open. Execution and the writers derive the sessions from it
+ * identically.
+ */
 export interface KeyView extends Pick<MirrorView, "get"> {
   readonly state: Pick<MirrorState, "protocol" | "shareKeys">;
   readonly configuration: EpochConfiguration;
@@ -26,7 +29,7 @@ export interface Session extends Handover {
 
 /** The sharings of a key. */
 export interface Sharings {
-  /** The one that signs; `undefined` until the key exists. */
+  /** The sharing that signs; `undefined` until the key exists. */
   readonly current: Custody | undefined;
   /** Earlier ones, oldest first. They are kept until enough holders of the current one have confirmed their shares. */
   readonly fallbacks: readonly Custody[];
@@ -43,11 +46,11 @@ export function sharingsOf(name: string, { get }: Pick<MirrorView, "get">): Shar
   );
   return {
     current: read(stateKeys.jointNow(name)),
-    fallbacks: slots.flatMap((one) => read(one) ?? []),
+    fallbacks: slots.flatMap((storeKey) => read(storeKey) ?? []),
   };
 }
 
-/** Names a sharing by its commitments. */
+/** Identifies a sharing by its VSS commitments. */
 export function sharingId({ coefficients }: Custody): Digest {
   return taggedDigest("sharing", encode(coefficients));
 }
@@ -75,17 +78,22 @@ export function sessionsOf(name: string, sharings: Sharings, view: KeyView): rea
   const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "dkg");
   if (recipients === undefined || (current && isIntact(current, epoch, recipients))) return [];
   // A writer that announces its keys late must get a share too, so the session starts again.
-  const valid = (session: Handover): Handover =>
+  const validOrEmpty = (session: Handover): Handover =>
     areSameRecipients(recipientsOf(session), recipients) ? session : emptySession(epoch);
-  const main = { ...valid(stored), storeKey, source: current, recipients };
+  const main = { ...validOrEmpty(stored), storeKey, source: current, recipients };
   const repairs = fallbacks.map((source, slot) => {
     const repairKey = stateKeys.jointRepair(name, slot);
-    return { ...valid(handoverTo(get(repairKey), epoch)), storeKey: repairKey, source, recipients };
+    return {
+      ...validOrEmpty(handoverTo(get(repairKey), epoch)),
+      storeKey: repairKey,
+      source,
+      recipients,
+    };
   });
   return [main, ...repairs];
 }
 
-/** Whether every writer with announced keys has a share, and none was proven wrong. */
+/** Whether every writer with announced keys has a share, and no share was proven invalid. */
 function isIntact(sharing: Custody, epoch: number, recipients: readonly PublicKey[]): boolean {
   const isForAll = sharing.epoch === epoch && areSameRecipients(recipientsOf(sharing), recipients);
   return isForAll && sharing.liars.size === 0;

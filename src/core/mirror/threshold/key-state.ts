@@ -28,22 +28,22 @@ import {
   wantedValue,
 } from "./messages.ts";
 
-/** A key that the writers hold together, and nobody alone. It is part of the replicated state. */
+/** A threshold key in the replicated state. Each writer holds a share, and no writer has the whole key. */
 export interface JointKey {
-  /** The change that asked for it. */
+  /** The id of the administrators' change that created the key. */
   readonly by: Digest;
-  /** When it was asked for; for an imported one, what its owner says. POSIX seconds. */
+  /** When the key was requested, or for an imported key the time that its owner gave. POSIX seconds. */
   readonly createdS: number;
-  /** `undefined` until it is made. */
+  /** `undefined` until the DKG has finished. */
   readonly publicKey: PublicKey | undefined;
-  /** The epoch whose writers have shares, and how often shares were dealt anew before. */
+  /** The epoch whose writers hold the shares, and the number of finished DKG and resharing sessions. */
   readonly epoch: number;
   readonly round: number;
-  /** Changes whenever something is said about its shares. */
+  /** Increases whenever the key or one of its sessions changes. */
   readonly words: number;
-  /** The key's signature under its own name, for programs that want one. */
+  /** The key's self-signature over its name, for programs that require one. */
   readonly certificate: Uint8Array | undefined;
-  /** The 8 bytes by which minisign and signify find an imported key. */
+  /** The 8-byte key number by which minisign and signify identify an imported key. */
   readonly number: Uint8Array | undefined;
   /** Absent in protocol version 1. */
   readonly dkg?: DkgState;
@@ -58,7 +58,7 @@ export interface DkgState {
   readonly epoch: number;
 }
 
-/** Dealers come from two committees at most. More are not remembered, and the oldest make room. */
+/** Dealers come from at most two committees. Beyond this limit, the oldest exclusions are dropped. */
 export const excludedMax: number = 2 * limits.committeeWritersMax;
 
 const dkgShape: Shape<DkgState> = (value, what) => {
@@ -71,224 +71,284 @@ const dkgShape: Shape<DkgState> = (value, what) => {
 };
 
 export function jointKeyValue([name, key]: readonly [string, JointKey]): Value {
-  const { by, createdS, publicKey: known, epoch, round, words, certificate, number, dkg } = key;
-  const made = known === undefined ? null : fromHex(known);
-  const signed = [certificate ?? null, number ?? null];
-  const later = dkg ? [[dkg.allowsAbsent ? 1 : 0, dkg.excluded.map(fromHex), dkg.epoch]] : [];
-  return [name, fromHex(by), createdS, made, epoch, round, words, ...signed, ...later];
+  const {
+    by: changeId,
+    createdS,
+    publicKey: groupKey,
+    epoch,
+    round,
+    words: revision,
+    certificate,
+    number: keyNumber,
+    dkg,
+  } = key;
+  const groupKeyValue = groupKey === undefined ? null : fromHex(groupKey);
+  const metadata = [certificate ?? null, keyNumber ?? null];
+  const dkgFields = dkg ? [[dkg.allowsAbsent ? 1 : 0, dkg.excluded.map(fromHex), dkg.epoch]] : [];
+  return [
+    name,
+    fromHex(changeId),
+    createdS,
+    groupKeyValue,
+    epoch,
+    round,
+    revision,
+    ...metadata,
+    ...dkgFields,
+  ];
 }
 
 export const jointKeyShape: Shape<readonly [string, JointKey]> = (value, what) => {
-  const [name, by, createdS, known, epoch, round, words, ...signed] = fields(9, 1)(value, what);
-  const [certificate, number, dkg] = signed;
+  const [name, changeId, createdS, groupKey, epoch, round, revision, ...metadata] = fields(9, 1)(
+    value,
+    what,
+  );
+  const [certificate, keyNumber, dkg] = metadata;
   return [
     text(limits.treeNameBytesMax)(name, `${what}.name`),
     {
-      by: digest(by, `${what}.by`),
+      by: digest(changeId, `${what}.by`),
       createdS: natural()(createdS, `${what}.createdS`),
-      publicKey: optional(publicKey)(known, `${what}.publicKey`) ?? undefined,
+      publicKey: optional(publicKey)(groupKey, `${what}.publicKey`) ?? undefined,
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       round: natural()(round, `${what}.round`),
-      words: natural()(words, `${what}.words`),
+      words: natural()(revision, `${what}.words`),
       certificate: optional(exactBytes(64))(certificate, `${what}.certificate`) ?? undefined,
-      number: optional(exactBytes(8))(number, `${what}.number`) ?? undefined,
+      number: optional(exactBytes(8))(keyNumber, `${what}.number`) ?? undefined,
       ...(dkg === undefined ? {} : { dkg: dkgShape(dkg, `${what}.dkg`) }),
     },
   ];
 };
 
-/** A request for signatures, as the state lists it. A {@link Signing} has the rest. */
+/** The summary of a signing request in the replicated state. Its {@link Signing} in the store has the rest. */
 export interface OpenSigning {
   readonly key: string;
-  /** Place of the writer that asked first. */
+  /** Index of the first writer that requested it. */
   readonly by: number;
   readonly sinceMs: number;
   readonly isDone: boolean;
-  /** Changes whenever somebody says something about it. */
+  /** Increases whenever a message changes the request. */
   readonly words: number;
 }
 
-export function openSigningValue([id, one]: readonly [Digest, OpenSigning]): Value {
-  return [fromHex(id), one.key, one.by, one.sinceMs, one.isDone ? 1 : 0, one.words];
+export function openSigningValue([id, signing]: readonly [Digest, OpenSigning]): Value {
+  return [
+    fromHex(id),
+    signing.key,
+    signing.by,
+    signing.sinceMs,
+    signing.isDone ? 1 : 0,
+    signing.words,
+  ];
 }
 
 export const openSigningShape: Shape<readonly [Digest, OpenSigning]> = (value, what) => {
-  const [id, key, by, sinceMs, isDone, words] = fields(6)(value, what);
+  const [id, key, requester, sinceMs, isDone, revision] = fields(6)(value, what);
   return [
     digest(id, `${what}.id`),
     {
       key: text(limits.treeNameBytesMax)(key, `${what}.key`),
-      by: natural(limits.committeeWritersMax)(by, `${what}.by`),
+      by: natural(limits.committeeWritersMax)(requester, `${what}.by`),
       sinceMs: natural()(sinceMs, `${what}.sinceMs`),
       isDone: natural(1)(isDone, `${what}.isDone`) === 1,
-      words: natural()(words, `${what}.words`),
+      words: natural()(revision, `${what}.words`),
     },
   ];
 };
 
-/** Signed words by the places of who said them. The owner of an imported key is no writer, and has place 0. */
+/** Signed messages by sender index. The owner of an imported key is not a writer, and has index 0. */
 export type Words = ReadonlyMap<number, SignedJointWord>;
 
-/** Who has shares of a joint key, and from which dealings they result. */
+/** One sharing of a threshold key: its holders, and the dealings from which their shares result. */
 export interface Custody {
   /** The epoch of the holders. */
   readonly epoch: number;
   readonly holders: Holders;
   readonly dealings: Words;
-  /** Whether holders dealt their shares again. Otherwise the dealings add up to a new key. */
+  /** Whether the dealings reshare an existing key. Otherwise they add up to a new key. */
   readonly isAgain: boolean;
+  /** The combined VSS commitments. The first one is the public key. */
   readonly coefficients: readonly Uint8Array[];
-  /** Holders who have compared their shares. */
+  /** Holders that have verified and confirmed their shares. */
   readonly agreed: ReadonlySet<number>;
-  /** Dealers who lied about these shares. In protocol version 2: only those whose dealings are part of them. */
+  /** Dealers that were proven faulty. In protocol version 2, only those whose dealings are part of this sharing. */
   readonly liars: ReadonlySet<number>;
 }
 
-/** Shares that are being dealt to the writers of an epoch. */
+/** The stored state of a DKG or resharing session for the writers of an epoch. */
 export interface Handover {
   readonly epoch: number;
-  /** As many as are needed. */
+  /** At most as many as the session needs. */
   readonly dealings: Words;
-  /** Dealers who lied. Protocol version 2 has them in {@link DkgState}. */
+  /** Dealers that were proven faulty. Protocol version 2 keeps them in {@link DkgState}. */
   readonly liars: ReadonlySet<number>;
-  /** Writers who have compared their shares. */
+  /** Writers that have verified and confirmed their shares. */
   readonly agreed: ReadonlySet<number>;
-  /** Order time since which there are enough dealings; 0 if there are not. */
+  /** The order time since which the session has enough dealings; 0 until then. */
   readonly enoughMs: number;
 }
 
-const most = limits.committeeWritersMax;
-const placeShape = natural(most);
-const placesShape: Shape<ReadonlySet<number>> = (value, what) =>
-  new Set(list(placeShape, most)(value, what));
+const writersMax = limits.committeeWritersMax;
+const indexShape = natural(writersMax);
+const indexSetShape: Shape<ReadonlySet<number>> = (value, what) =>
+  new Set(list(indexShape, writersMax)(value, what));
 
-const wordsValue = (dealings: Words): Value => [...dealings.values()].map(encodeJointWord);
-const wordsShape: Shape<Words> = (value, what) =>
+const messagesValue = (dealings: Words): Value => [...dealings.values()].map(encodeJointWord);
+const messagesShape: Shape<Words> = (value, what) =>
   new Map(
-    list(bytes(limits.messageBytesMax), most)(value, what).map((wire) => {
-      const word = readJointWord(wire);
-      require(word.ok, `${what} are words`);
-      return [word.value.place, word.value];
+    list(bytes(limits.messageBytesMax), writersMax)(value, what).map((wire) => {
+      const message = readJointWord(wire);
+      require(message.ok, `${what} are threshold-key messages`);
+      return [message.value.place, message.value];
     }),
   );
 
-export function encodeCustody(custody: Custody): Uint8Array {
-  const { epoch, holders, dealings, isAgain, coefficients, agreed, liars } = custody;
-  const holding = [holders.needs, holders.keys.map(fromHex)];
-  const about = [[...agreed], [...liars]];
-  return encode([epoch, holding, wordsValue(dealings), isAgain ? 1 : 0, coefficients, ...about]);
+export function encodeCustody(sharing: Custody): Uint8Array {
+  const {
+    epoch,
+    holders,
+    dealings,
+    isAgain: isResharing,
+    coefficients,
+    agreed: confirmed,
+    liars: faulty,
+  } = sharing;
+  const holdersValue = [holders.needs, holders.keys.map(fromHex)];
+  const indexSets = [[...confirmed], [...faulty]];
+  return encode([
+    epoch,
+    holdersValue,
+    messagesValue(dealings),
+    isResharing ? 1 : 0,
+    coefficients,
+    ...indexSets,
+  ]);
 }
 
-/** Reads from the store who has shares. */
+/** Reads a sharing from the store. */
 export function decodeCustody(stored: Uint8Array): Custody {
   return fromStore(stored, (value, what) => {
-    const [epoch, holding, dealings, isAgain, ...more] = fields(7)(value, what);
-    const [coefficients, agreed, liars] = more;
-    const [needs, keys] = fields(2)(holding, `${what}.holders`);
+    const [epoch, holdersValue, dealings, isResharing, ...more] = fields(7)(value, what);
+    const [coefficients, confirmed, faulty] = more;
+    const [threshold, keys] = fields(2)(holdersValue, `${what}.holders`);
     return {
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       holders: {
-        needs: placeShape(needs, `${what}.needs`),
-        keys: list(publicKey, most)(keys, `${what}.keys`),
+        needs: indexShape(threshold, `${what}.needs`),
+        keys: list(publicKey, writersMax)(keys, `${what}.keys`),
       },
-      dealings: wordsShape(dealings, `${what}.dealings`),
-      isAgain: natural(1)(isAgain, `${what}.isAgain`) === 1,
-      coefficients: list(exactBytes(32), most)(coefficients, `${what}.coefficients`),
-      agreed: placesShape(agreed, `${what}.agreed`),
-      liars: placesShape(liars, `${what}.liars`),
+      dealings: messagesShape(dealings, `${what}.dealings`),
+      isAgain: natural(1)(isResharing, `${what}.isAgain`) === 1,
+      coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
+      agreed: indexSetShape(confirmed, `${what}.agreed`),
+      liars: indexSetShape(faulty, `${what}.liars`),
     };
   });
 }
 
-export function encodeHandover({ epoch, dealings, liars, agreed, enoughMs }: Handover): Uint8Array {
-  return encode([epoch, wordsValue(dealings), [...liars], [...agreed], enoughMs]);
+export function encodeHandover({
+  epoch,
+  dealings,
+  liars: faulty,
+  agreed: confirmed,
+  enoughMs: completeSinceMs,
+}: Handover): Uint8Array {
+  return encode([epoch, messagesValue(dealings), [...faulty], [...confirmed], completeSinceMs]);
 }
 
-/** Reads from the store what is being dealt. */
+/** Reads a DKG session from the store. */
 export function decodeHandover(stored: Uint8Array): Handover {
   return fromStore(stored, (value, what) => {
-    const [epoch, dealings, liars, agreed, enoughMs] = fields(5)(value, what);
+    const [epoch, dealings, faulty, confirmed, completeSinceMs] = fields(5)(value, what);
     return {
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-      dealings: wordsShape(dealings, `${what}.dealings`),
-      liars: placesShape(liars, `${what}.liars`),
-      agreed: placesShape(agreed, `${what}.agreed`),
-      enoughMs: natural()(enoughMs, `${what}.enoughMs`),
+      dealings: messagesShape(dealings, `${what}.dealings`),
+      liars: indexSetShape(faulty, `${what}.liars`),
+      agreed: indexSetShape(confirmed, `${what}.agreed`),
+      enoughMs: natural()(completeSinceMs, `${what}.enoughMs`),
     };
   });
 }
 
 function fromStore<T>(stored: Uint8Array, shape: Shape<T>, itemsMax?: number): T {
-  const found = read(stored, shape, "joint key", itemsMax);
-  assert(found.ok, "the store has what was written");
-  return found.value;
+  const decoded = read(stored, shape, "threshold key", itemsMax);
+  assert(decoded.ok, "a stored record can be decoded");
+  return decoded.value;
 }
 
-/** A request for signatures, in the store. */
+/** A signing request, as the store keeps it. */
 export interface Signing {
   readonly wanted: Wanted;
-  /** Commitments that no attempt uses yet, by the places of who waits. */
+  /** Nonce commitments that no attempt uses yet, by participant index. */
   readonly waiting: ReadonlyMap<number, readonly Uint8Array[]>;
   readonly attempts: readonly Signers[];
-  /** How often each writer took part. */
+  /** How many sets of commitments each writer has contributed. */
   readonly turns: ReadonlyMap<number, number>;
-  /** How often each writer left an attempt without its part. */
+  /** How many attempts each writer abandoned without sending its signature shares. */
   readonly debts: ReadonlyMap<number, number>;
-  /** Who gave a wrong part. */
+  /** Writers that sent an invalid signature share. */
   readonly liars: ReadonlySet<number>;
-  /** One for each message, once they are there. */
+  /** One signature for each message, once signing has finished. */
   readonly signatures: readonly Uint8Array[] | undefined;
 }
 
-/** An attempt, and what its signers have said. */
+/** The signers of an attempt, and the messages with the signature shares that they have sent. */
 export interface Signers extends Pick<Attempt, "signers"> {
   readonly words: Words;
 }
 
-/** Entries by the places of writers. */
+/** Reads a map that is keyed by participant index. */
 export const byPlace = <T>(shape: Shape<T>): Shape<ReadonlyMap<number, T>> => {
-  const one: Shape<readonly [number, T]> = (value, what) => {
-    const [place, of] = fields(2)(value, what);
-    return [placeShape(place, `${what}.place`), shape(of, what)];
+  const entryShape: Shape<readonly [number, T]> = (value, what) => {
+    const [index, entry] = fields(2)(value, what);
+    return [indexShape(index, `${what}.place`), shape(entry, what)];
   };
-  return (value, what) => new Map(list(one, most)(value, what));
+  return (value, what) => new Map(list(entryShape, writersMax)(value, what));
 };
 
 const pairs = (map: ReadonlyMap<number, Value>): Value =>
-  [...map].map(([place, of]) => [place, of]);
+  [...map].map(([index, entry]) => [index, entry]);
 
 export function encodeSigning(signing: Signing): Uint8Array {
-  const { wanted, waiting, attempts, turns, debts, liars, signatures } = signing;
+  const {
+    wanted: payload,
+    waiting,
+    attempts,
+    turns: commitmentCounts,
+    debts: abandonCounts,
+    liars: faulty,
+    signatures,
+  } = signing;
   return encode([
-    wantedValue(wanted),
+    wantedValue(payload),
     pairs(waiting),
-    attempts.map(({ signers, words }) => [pairs(signers), wordsValue(words)]),
-    [pairs(turns), pairs(debts)],
-    [...liars],
+    attempts.map(({ signers, words: responses }) => [pairs(signers), messagesValue(responses)]),
+    [pairs(commitmentCounts), pairs(abandonCounts)],
+    [...faulty],
     signatures ?? null,
   ]);
 }
 
-const signersShape: Shape<Signers> = (value, what) => {
-  const [signers, words] = fields(2)(value, what);
+const attemptShape: Shape<Signers> = (value, what) => {
+  const [signers, responses] = fields(2)(value, what);
   return {
     signers: byPlace(commitmentsShape)(signers, `${what}.signers`),
-    words: wordsShape(words, `${what}.words`),
+    words: messagesShape(responses, `${what}.words`),
   };
 };
 
-/** Reads a request for signatures from the store. */
+/** Reads a signing request from the store. */
 export function decodeSigning(stored: Uint8Array): Signing {
   const shape: Shape<Signing> = (value, what) => {
-    const [wanted, waiting, attempts, counts, liars, signatures] = fields(6)(value, what);
-    const [turns, debts] = fields(2)(counts, `${what}.counts`);
+    const [payload, waiting, attempts, counts, faulty, signatures] = fields(6)(value, what);
+    const [commitmentCounts, abandonCounts] = fields(2)(counts, `${what}.counts`);
     return {
-      wanted: wantedShape(wanted, `${what}.wanted`),
+      wanted: wantedShape(payload, `${what}.wanted`),
       waiting: byPlace(commitmentsShape)(waiting, `${what}.waiting`),
-      attempts: list(signersShape, 16)(attempts, `${what}.attempts`),
-      turns: byPlace(natural())(turns, `${what}.turns`),
-      debts: byPlace(natural())(debts, `${what}.debts`),
-      liars: placesShape(liars, `${what}.liars`),
+      attempts: list(attemptShape, 16)(attempts, `${what}.attempts`),
+      turns: byPlace(natural())(commitmentCounts, `${what}.turns`),
+      debts: byPlace(natural())(abandonCounts, `${what}.debts`),
+      liars: indexSetShape(faulty, `${what}.liars`),
       signatures:
         optional(list(exactBytes(64), messagesMax))(signatures, `${what}.signatures`) ?? undefined,
     };
@@ -296,9 +356,9 @@ export function decodeSigning(stored: Uint8Array): Signing {
   return fromStore(stored, shape, signingItemsMax);
 }
 
-const signingItemsMax = 16 * most * 2 * (most + 3);
+const signingItemsMax = 16 * writersMax * 2 * (writersMax + 3);
 
-/** A checkpoint that a joint key signed, as the store keeps the newest one. */
+/** Encodes the newest checkpoint that a threshold key signed, for the store. */
 export function encodeSignedCheckpoint(
   { size, message }: { readonly size: number; readonly message: Uint8Array },
   signature: Uint8Array,

@@ -48,64 +48,71 @@ import {
 import { shareShape, shareValue } from "../embargo/embargo-terms.ts";
 import { recipientsShape } from "./share-keys-codec.ts";
 
-/** What a joint key signs. */
+/** What a threshold key is requested to sign. */
 export type Wanted =
-  /** What programs outside check: files, in some form. */
+  /** Messages that external programs verify: files, in some signature format. */
   | { readonly kind: "messages"; readonly messages: readonly Uint8Array[] }
-  /** The writers publish an update themselves. `body` is its record. */
+  /** An update that the writers publish themselves. `body` is its encoded record. */
   | { readonly kind: "update"; readonly body: Uint8Array }
-  /** A statement about the key itself, kept as long as the key. */
+  /** A statement about the key itself. Its signature is kept as long as the key. */
   | { readonly kind: "certificate"; readonly message: Uint8Array }
-  /** A checkpoint of the log, of this size. */
+  /** A checkpoint of the transparency log at this size. */
   | { readonly kind: "checkpoint"; readonly size: number; readonly message: Uint8Array };
 
-/** What a writer says about its share in a joint key. */
+/** A writer's message in the DKG, the resharing or the signing protocol of a threshold key. */
 export interface JointWord {
   /** Name of the key. */
   readonly key: string;
-  /** The change that made it: later, another key may have the same name. */
+  /** The id of the change that created the key. A later key may reuse the name. */
   readonly made: Digest;
-  /** How often shares were dealt anew before. */
+  /** The number of DKG and resharing sessions that have finished. */
   readonly round: number;
-  /** The writer: its epoch, and its place in that committee, from 1 on. 0: the owner of an imported key. */
+  /** The sender: its epoch, and its index in that committee, from 1. The owner of an imported key has index 0. */
   readonly epoch: number;
   readonly place: number;
   readonly says: JointSaying;
 }
 
-/** Makes a key, hands it over, or signs with it. */
+/** The body of a message. The names of the kinds are hashed into the replicated state, and must not change. */
 export type JointSaying =
-  /** Deals its part of a new key, or its share in one, to the writers with this configuration. */
+  /** A VSS dealing to the committee with this configuration digest: a contribution to a new key, or a resharing. */
   | ({ readonly kind: "deals"; readonly to: Digest } & DealtNumber)
-  /** Its shares from these writers are right. Protocol version 1 only. */
+  /** Confirms that the sender's shares from these dealers are valid. Protocol version 1 only. */
   | { readonly kind: "agrees"; readonly dealers: readonly number[] }
-  /** Protocol version 1 only. Released writers sent it; this one never does, because it can leak other shares. */
+  /**
+   * A complaint of protocol version 1. Older releases sent it; this one never does, because it can leak other shares.
+   */
   | ({ readonly kind: "complains" } & Accusation)
-  /** Its shares from the dealings with this {@link transcriptOf} are right. From protocol version 2 on. */
+  /**
+   * Confirms that the sender's shares from the dealings with this {@link transcriptDigest} are valid. From protocol
+   * version 2 on.
+   */
   | { readonly kind: "confirms"; readonly transcript: Digest }
-  /** Its share from one dealing is wrong. From protocol version 2 on. */
+  /** Proves that the sender's share from one dealing is invalid. From protocol version 2 on. */
   | ({ readonly kind: "blames" } & Accusation)
-  /** Asks for signatures. Commits to the nonces that it will use, one for each message. */
+  /** Requests signatures, and commits to the sender's nonces, one pair for each message (FROST round one). */
   | {
       readonly kind: "asks";
       readonly wanted: Wanted;
-      /** How often it has taken part in this before: nobody can say the same for it once more. */
+      /** How many sets of commitments the sender has already contributed to this request. It prevents replays. */
       readonly turn: number;
-      /** Order time, milliseconds. Nobody can say it for this writer long after. */
+      /** Order time, milliseconds. It prevents a replay after the request has expired. */
       readonly atMs: number;
       readonly commitments: readonly Uint8Array[];
     }
-  /** Its parts of signatures. `next`: commitments, in case that another signer fails. */
+  /** The sender's signature shares (FROST round two). `next` commits to fresh nonces, in case another signer fails. */
   | {
       readonly kind: "signs";
       readonly signing: Digest;
-      /** Digest of the {@link Attempt} that the parts belong to. */
+      /** The id of the {@link SigningAttempt} to which the signature shares belong. */
       readonly attempt: Digest;
       readonly parts: readonly Uint8Array[];
       readonly next: readonly Uint8Array[];
     };
 
-/** Names a dealing by its dealer's index and its digest, and reveals the ECDH secret of the accuser's share in it. */
+/**
+ * Identifies a dealing by its dealer's index and its digest, and reveals the ECDH secret of the accuser's share in it.
+ */
 export interface Accusation extends Shown {
   readonly dealer: number;
   readonly dealing: Digest;
@@ -124,74 +131,74 @@ export function isKind<Kind extends JointSaying["kind"]>(
   return message.says.kind === kind;
 }
 
-/** Whether a message exists only from protocol version 2 on. Released hosts cannot decode it. */
-export function isDkgMessage({ says }: JointWord): boolean {
-  if (says.kind === "deals") return says.encryption !== undefined;
-  return says.kind === "confirms" || says.kind === "blames";
+/** Whether a message exists only from protocol version 2 on. Hosts of version 1 cannot decode it. */
+export function isDkgMessage({ says: body }: JointWord): boolean {
+  if (body.kind === "deals") return body.encryption !== undefined;
+  return body.kind === "confirms" || body.kind === "blames";
 }
 
-/** A word with the signature of the writer's block key; a dealing of protocol version 2 may have that of its node key. */
+/** A message signed with the writer's block key. A dealing of protocol version 2 may be signed with its node key. */
 export interface SignedJointWord extends JointWord {
   readonly signature: Uint8Array;
 }
 
-/** Messages in one request for signatures. */
+/** The maximum number of messages in one signing request. */
 export const messagesMax = 64;
 
 const messagesShape = list(bytes(limits.messageBytesMax / 4), messagesMax);
 
-/** How a request stands in messages and in the store. */
-export function wantedValue(wanted: Wanted): Value {
-  switch (wanted.kind) {
+/** The encoding of a payload in messages and in the store. */
+export function wantedValue(payload: Wanted): Value {
+  switch (payload.kind) {
     case "messages":
-      return [0, wanted.messages];
+      return [0, payload.messages];
     case "update":
-      return [1, wanted.body];
+      return [1, payload.body];
     case "certificate":
-      return [2, wanted.message];
+      return [2, payload.message];
     case "checkpoint":
-      return [3, wanted.size, wanted.message];
+      return [3, payload.size, payload.message];
   }
 }
 
 const kinds = ["messages", "update", "certificate", "checkpoint"] as const;
 
-/** Reads {@link wantedValue}. */
+/** Reads {@link signingPayloadValue}. */
 export const wantedShape: Shape<Wanted> = (value, what) => {
-  const [number, of, message = null] = fields(2, 1)(value, what);
-  const kind = kinds[natural(kinds.length - 1)(number, `${what}.kind`)];
+  const [kindIndex, content, message = null] = fields(2, 1)(value, what);
+  const kind = kinds[natural(kinds.length - 1)(kindIndex, `${what}.kind`)];
   require((kind === "checkpoint") === (message !== null), `${what} has the fields of its kind`);
-  const long = bytes(limits.messageBytesMax / 4);
-  if (kind === "messages") return { kind, messages: messagesShape(of, `${what}.messages`) };
-  if (kind === "update") return { kind, body: long(of, `${what}.body`) };
-  if (kind === "certificate") return { kind, message: long(of, `${what}.message`) };
-  const size = natural()(of, `${what}.size`);
-  return { kind: "checkpoint", size, message: long(message, `${what}.message`) };
+  const messageShape = bytes(limits.messageBytesMax / 4);
+  if (kind === "messages") return { kind, messages: messagesShape(content, `${what}.messages`) };
+  if (kind === "update") return { kind, body: messageShape(content, `${what}.body`) };
+  if (kind === "certificate") return { kind, message: messageShape(content, `${what}.message`) };
+  const size = natural()(content, `${what}.size`);
+  return { kind: "checkpoint", size, message: messageShape(message, `${what}.message`) };
 };
 
 /** The bytes that the key signs. */
-export function messagesOf(wanted: Wanted): readonly Uint8Array[] {
-  if (wanted.kind === "messages") return wanted.messages;
-  if (wanted.kind === "update")
-    return [signingBytes("update", taggedDigest("update", wanted.body))];
-  return [wanted.message];
+export function messagesOf(payload: Wanted): readonly Uint8Array[] {
+  if (payload.kind === "messages") return payload.messages;
+  if (payload.kind === "update")
+    return [signingBytes("update", taggedDigest("update", payload.body))];
+  return [payload.message];
 }
 
-/** Names a request. Whoever wants the same of the same key takes part in the same one. */
-export function signingId({ by }: { readonly by: Digest }, wanted: Wanted): Digest {
-  return taggedDigest("signing", encode([fromHex(by), wantedValue(wanted)]));
+/** Identifies a signing request. Writers that request the same payload from the same key join the same request. */
+export function signingId({ by: changeId }: { readonly by: Digest }, payload: Wanted): Digest {
+  return taggedDigest("signing", encode([fromHex(changeId), wantedValue(payload)]));
 }
 
-/** Names a signed word, so that others can refer to it. */
-export const jointWordId = (word: SignedJointWord): Digest =>
-  taggedDigest("joint-key", encodeJointWord(word));
+/** Identifies a signed message, so that others can refer to it. */
+export const jointWordId = (message: SignedJointWord): Digest =>
+  taggedDigest("joint-key", encodeJointWord(message));
 
-/** Names a set of dealings, so that a confirmation counts for exactly these. */
+/** Identifies a set of dealings, so that a confirmation counts for exactly these. */
 export function transcriptOf(dealings: ReadonlyMap<number, SignedJointWord>): Digest {
   return taggedDigest("dkg-transcript", encode([...dealings.values()].map(encodeJointWord)));
 }
 
-const dealtNumberValue = ({ coefficients, shares, proof, encryption }: DealtNumber): Value => [
+const vssDealingValue = ({ coefficients, shares, proof, encryption }: DealtNumber): Value => [
   coefficients,
   shares.map(shareValue),
   proof,
@@ -207,12 +214,12 @@ const encryptionShape: Shape<NonNullable<DealtNumber["encryption"]>> = (value, w
   };
 };
 
-const dealtNumberShape: Shape<DealtNumber> = (value, what) => {
+const vssDealingShape: Shape<DealtNumber> = (value, what) => {
   const [coefficients, shares, proof, encryption] = fields(3, 1)(value, what);
-  const most = limits.committeeWritersMax;
+  const writersMax = limits.committeeWritersMax;
   return {
-    coefficients: list(exactBytes(32), most)(coefficients, `${what}.coefficients`),
-    shares: list(shareShape, most)(shares, `${what}.shares`),
+    coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
+    shares: list(shareShape, writersMax)(shares, `${what}.shares`),
     proof: exactBytes(numberProofBytes)(proof, `${what}.proof`),
     ...(encryption === undefined ? {} : { encryption: encryptionShape(encryption, what) }),
   };
@@ -220,73 +227,73 @@ const dealtNumberShape: Shape<DealtNumber> = (value, what) => {
 
 /** Reads what {@link dealOwnedKey} returns. Faults: MALFORMED_*, NOT_CANONICAL. */
 export const readDealtNumber = (encoded: Uint8Array): Result<DealtNumber> =>
-  read(encoded, dealtNumberShape, "dealing");
+  read(encoded, vssDealingShape, "dealing");
 
-function sayingValue(says: JointSaying): Value {
-  switch (says.kind) {
+function bodyValue(body: JointSaying): Value {
+  switch (body.kind) {
     case "deals":
-      return [0, fromHex(says.to), dealtNumberValue(says)];
+      return [0, fromHex(body.to), vssDealingValue(body)];
     case "agrees":
-      return [1, says.dealers];
+      return [1, body.dealers];
     case "complains":
-      return [2, says.dealer, fromHex(says.dealing), says.value, says.proof];
+      return [2, body.dealer, fromHex(body.dealing), body.value, body.proof];
     case "asks":
-      return [3, wantedValue(says.wanted), says.turn, says.atMs, says.commitments];
+      return [3, wantedValue(body.wanted), body.turn, body.atMs, body.commitments];
     case "signs":
-      return [4, fromHex(says.signing), fromHex(says.attempt), says.parts, says.next];
+      return [4, fromHex(body.signing), fromHex(body.attempt), body.parts, body.next];
     case "confirms":
-      return [5, fromHex(says.transcript)];
+      return [5, fromHex(body.transcript)];
     case "blames":
-      return [6, says.dealer, fromHex(says.dealing), says.value, says.proof];
+      return [6, body.dealer, fromHex(body.dealing), body.value, body.proof];
   }
 }
 
-const placeShape = natural(limits.committeeWritersMax);
+const indexShape = natural(limits.committeeWritersMax);
 
 export const commitmentsShape: Shape<readonly Uint8Array[]> = list(
   exactBytes(commitmentBytes),
   messagesMax,
 );
-const partsShape: Shape<readonly Uint8Array[]> = list(exactBytes(32), messagesMax);
+const signatureSharesShape: Shape<readonly Uint8Array[]> = list(exactBytes(32), messagesMax);
 
 const accusationShape: Shape<Accusation> = (value, what) => {
   const [, dealer, dealing, point, proof] = fields(5)(value, what);
   return {
-    dealer: placeShape(dealer, `${what}.dealer`),
+    dealer: indexShape(dealer, `${what}.dealer`),
     dealing: digest(dealing, `${what}.dealing`),
     value: exactBytes(32)(point, `${what}.value`),
     proof: exactBytes(numberProofBytes)(proof, `${what}.proof`),
   };
 };
 
-const sayings: readonly Shape<JointSaying>[] = [
+const bodyShapes: readonly Shape<JointSaying>[] = [
   (value, what) => {
-    const [, to, dealt] = fields(3)(value, what);
-    return { kind: "deals", to: digest(to, `${what}.to`), ...dealtNumberShape(dealt, what) };
+    const [, to, dealing] = fields(3)(value, what);
+    return { kind: "deals", to: digest(to, `${what}.to`), ...vssDealingShape(dealing, what) };
   },
   (value, what) => {
     const [, dealers] = fields(2)(value, what);
-    const most = limits.committeeWritersMax;
-    return { kind: "agrees", dealers: list(placeShape, most)(dealers, `${what}.dealers`) };
+    const writersMax = limits.committeeWritersMax;
+    return { kind: "agrees", dealers: list(indexShape, writersMax)(dealers, `${what}.dealers`) };
   },
   (value, what) => ({ kind: "complains", ...accusationShape(value, what) }),
   (value, what) => {
-    const [, wanted, turn, atMs, commitments] = fields(5)(value, what);
+    const [, payload, sequence, atMs, commitments] = fields(5)(value, what);
     return {
       kind: "asks",
-      wanted: wantedShape(wanted, `${what}.wanted`),
-      turn: natural()(turn, `${what}.turn`),
+      wanted: wantedShape(payload, `${what}.wanted`),
+      turn: natural()(sequence, `${what}.turn`),
       atMs: natural()(atMs, `${what}.atMs`),
       commitments: commitmentsShape(commitments, `${what}.commitments`),
     };
   },
   (value, what) => {
-    const [, signing, attempt, parts, next] = fields(5)(value, what);
+    const [, signing, attempt, signatureShares, next] = fields(5)(value, what);
     return {
       kind: "signs",
       signing: digest(signing, `${what}.signing`),
       attempt: digest(attempt, `${what}.attempt`),
-      parts: partsShape(parts, `${what}.parts`),
+      parts: signatureSharesShape(signatureShares, `${what}.parts`),
       next: commitmentsShape(next, `${what}.next`),
     };
   },
@@ -294,59 +301,66 @@ const sayings: readonly Shape<JointSaying>[] = [
   (value, what) => ({ kind: "blames", ...accusationShape(value, what) }),
 ];
 
-const bodyOf = ({ key, made, round, epoch, place, says }: JointWord): Value => [
-  ...[key, fromHex(made), round, epoch, place],
-  sayingValue(says),
-];
+const messageValue = ({
+  key,
+  made: changeId,
+  round,
+  epoch,
+  place: index,
+  says: body,
+}: JointWord): Value => [key, fromHex(changeId), round, epoch, index, bodyValue(body)];
 
-/** The bytes to sign: a word counts in one network only. */
-const signedBytes = (word: JointWord, group: Digest): Uint8Array =>
-  signingBytes("joint-key", taggedDigest("joint-key", encode([fromHex(group), bodyOf(word)])));
+/** The bytes to sign. They include the group, so a message is valid in one network only. */
+const signedBytes = (message: JointWord, group: Digest): Uint8Array =>
+  signingBytes(
+    "joint-key",
+    taggedDigest("joint-key", encode([fromHex(group), messageValue(message)])),
+  );
 
-/** Signs a word for a network. */
-export function signJointWord(word: JointWord, signer: Signer, group: Digest): Uint8Array {
-  return encodeJointWord({ ...word, signature: signer.sign(signedBytes(word, group)) });
+/** Signs and encodes a message for a network. */
+export function signJointWord(message: JointWord, signer: Signer, group: Digest): Uint8Array {
+  return encodeJointWord({ ...message, signature: signer.sign(signedBytes(message, group)) });
 }
 
-/** The bytes that {@link readJointWord} reads. */
-export function encodeJointWord({ signature, ...word }: SignedJointWord): Uint8Array {
-  return encode([bodyOf(word), signature]);
+/** The bytes that {@link readThresholdMessage} reads. */
+export function encodeJointWord({ signature, ...message }: SignedJointWord): Uint8Array {
+  return encode([messageValue(message), signature]);
 }
 
-/** Reads a word without verifying anything. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes a message without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
 export function readJointWord(wire: Uint8Array): Result<SignedJointWord> {
   return read(
     wire,
     (value, what) => {
-      const [body, signature] = fields(2)(value, what);
-      const [key, made, round, epoch, place, says] = fields(6)(body, what);
-      const kind = Array.isArray(says) ? says[0] : undefined;
-      const shape = typeof kind === "number" ? sayings[kind] : undefined;
+      const [fieldsValue, signature] = fields(2)(value, what);
+      const [key, changeId, round, epoch, index, body] = fields(6)(fieldsValue, what);
+      const kind = Array.isArray(body) ? body[0] : undefined;
+      const shape = typeof kind === "number" ? bodyShapes[kind] : undefined;
       require(shape !== undefined, `${what} is of a known kind`);
       return {
         key: text(limits.treeNameBytesMax)(key, `${what}.key`),
-        made: digest(made, `${what}.made`),
+        made: digest(changeId, `${what}.made`),
         round: natural(2 ** 32)(round, `${what}.round`),
         epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-        place: placeShape(place, `${what}.place`),
-        says: shape(says, what),
+        place: indexShape(index, `${what}.place`),
+        says: shape(body, what),
         signature: exactBytes(64)(signature, `${what}.signature`),
       };
     },
-    "word about a joint key",
+    "threshold-key message",
   );
 }
 
-/** Whether the writer signed the word. */
+/** Verifies the sender's signature on a message. */
 export function isJointWordSigned(
-  { signature, ...word }: SignedJointWord,
+  { signature, ...message }: SignedJointWord,
   {
-    by,
+    by: signingKey,
     verifier,
     group,
   }: { readonly by: PublicKey; readonly verifier: Verifier; readonly group: Digest },
 ): boolean {
-  return verifier.verify(by, signedBytes(word, group), signature);
+  return verifier.verify(signingKey, signedBytes(message, group), signature);
 }
 
 /**
@@ -354,13 +368,13 @@ export function isJointWordSigned(
  * epoch, and then signs with its node key.
  */
 export function signingKeysOf(
-  word: JointWord,
+  message: JointWord,
   { blockKey, nodeKey }: Member,
 ): readonly PublicKey[] {
-  return word.says.kind === "deals" && isDkgMessage(word) ? [blockKey, nodeKey] : [blockKey];
+  return message.says.kind === "deals" && isDkgMessage(message) ? [blockKey, nodeKey] : [blockKey];
 }
 
-/** The writers of an epoch as holders of a joint key: a quorum signs. */
+/** The writers of an epoch as holders of a threshold key. The threshold is a quorum. */
 export function signersOf({
   faults,
   members,
@@ -368,28 +382,28 @@ export function signersOf({
   return { keys: members.map(({ blockKey }) => blockKey), needs: quorumOf(faults) };
 }
 
-/** Who deals, and for which key. The owner of an imported key has index 0. */
+/** Identifies a dealer and its key. The owner of an imported key has index 0. */
 type Dealer = Omit<JointWord, "says">;
 
-function contextOf(
-  { key, made, round, epoch, place }: Dealer,
+function buildContext(
+  { key, made: changeId, round, epoch, place: index }: Dealer,
   to: Digest,
   isPedPop: boolean,
 ): Uint8Array {
-  if (!isPedPop) return concatBytes([encode([key, round, epoch, place]), fromHex(to)]);
+  if (!isPedPop) return concatBytes([encode([key, round, epoch, index]), fromHex(to)]);
   // The change that imports a key contains the dealing, so the dealing cannot name it.
-  const change = place === 0 ? null : fromHex(made);
+  const change = index === 0 ? null : fromHex(changeId);
   return fromHex(
-    taggedDigest("dkg-context", encode([key, change, round, epoch, place, fromHex(to)])),
+    taggedDigest("dkg-context", encode([key, change, round, epoch, index, fromHex(to)])),
   );
 }
 
 /** The context of a dealing to the committee `to`. Its shares and proofs are valid in no other one. */
-export function aboutDealing(word: JointWord, to: Digest): Uint8Array {
-  return contextOf(word, to, isDkgMessage(word));
+export function aboutDealing(message: JointWord, to: Digest): Uint8Array {
+  return buildContext(message, to, isDkgMessage(message));
 }
 
-/** The committee that gets shares. */
+/** The committee that receives the shares. */
 export interface DealingTarget {
   readonly to: EpochConfiguration;
   /** The writers' DKG keys; `undefined` in protocol version 1. */
@@ -404,26 +418,28 @@ export function dealTo(
   { to: configuration, recipients, random }: DealingTarget,
 ): Extract<JointSaying, { kind: "deals" }> {
   const to = configurationDigest(configuration);
-  const about = contextOf(dealer, to, recipients !== undefined);
-  const { keys, needs } = signersOf(configuration);
+  const context = buildContext(dealer, to, recipients !== undefined);
+  const { keys, needs: threshold } = signersOf(configuration);
   const deal = recipients === undefined ? dealNumber : dealPedPop;
-  const holders = { keys: recipients ?? keys, needs };
-  return { kind: "deals", to, ...deal(secret, { holders, about, random }) };
+  const holders = { keys: recipients ?? keys, needs: threshold };
+  return { kind: "deals", to, ...deal(secret, { holders, about: context, random }) };
 }
 
-/** Deals a key to the writers of an epoch, as its owner. Returns what the change by administrators needs. */
+/**
+ * Deals an existing key to the writers of an epoch, as its owner. Returns the dealing for the administrators' change.
+ */
 export function dealOwnedKey(name: string, seed: Uint8Array, target: DealingTarget): Uint8Array {
   const owner = { key: name, made: "" as Digest, round: 0, epoch: target.to.epoch, place: 0 };
-  return encode(dealtNumberValue(dealTo(scalarOfSeed(seed), owner, target)));
+  return encode(vssDealingValue(dealTo(scalarOfSeed(seed), owner, target)));
 }
 
-/** Checks all that is public about a dealing to the writers of an epoch. */
-export function isDealingSound(word: JointWord, to: EpochConfiguration): boolean {
-  const { says } = word;
-  assert(says.kind === "deals", "the message is a dealing");
-  if (says.to !== configurationDigest(to)) return false;
+/** Checks everything that is public in a dealing to the writers of an epoch. */
+export function isDealingSound(message: JointWord, to: EpochConfiguration): boolean {
+  const { says: body } = message;
+  assert(body.kind === "deals", "the message is a dealing");
+  if (body.to !== configurationDigest(to)) return false;
   const holders = signersOf(to);
-  const about = aboutDealing(word, says.to);
-  if (says.encryption === undefined) return isNumberDealt(says, holders, about);
-  return isPedPopDealing(says, { count: holders.keys.length, needs: holders.needs }, about);
+  const context = aboutDealing(message, body.to);
+  if (body.encryption === undefined) return isNumberDealt(body, holders, context);
+  return isPedPopDealing(body, { count: holders.keys.length, needs: holders.needs }, context);
 }

@@ -2,14 +2,14 @@ import { fromHex, limits, type PublicKey } from "../../base/index.ts";
 import { exactBytes, fields, list, publicKey, type Shape, type Value } from "../../codec/index.ts";
 import type { SharePurpose } from "../../secret/index.ts";
 
-/** A writer's announcement of the keys to which its shares are encrypted, as long as it has this block key. */
+/** A writer's announcement of the keys to which its shares are encrypted. It is valid as long as this block key is. */
 export interface ShareKeys extends Readonly<Record<SharePurpose, PublicKey>> {
   readonly blockKey: PublicKey;
-  /** By the block key, so that a publisher need not trust the host from which it gets the announcement. */
+  /** Made with the block key, so that a publisher need not trust the host from which it gets the announcement. */
   readonly signature: Uint8Array;
 }
 
-/** The form of an announcement in a message and in the replicated state. */
+/** The encoding of an announcement in a message and in the replicated state. */
 export function shareKeysValue({ blockKey, dkg, embargo, signature }: ShareKeys): Value {
   return [fromHex(blockKey), fromHex(dkg), fromHex(embargo), signature];
 }

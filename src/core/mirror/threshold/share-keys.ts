@@ -64,7 +64,9 @@ export function readShareKeys(
   return keys;
 }
 
-/** Executes an announcement. The first one for a block key stays, so each writer changes the registry once an epoch. */
+/**
+ * Executes an announcement. Only the first one for a block key counts, so a writer changes the registry once per epoch.
+ */
 export function onShareKeys(
   { bytes, author }: OrderedMessage,
   ledger: Ledger,

@@ -17,33 +17,33 @@ import { type JointSaying, messagesOf, signingId, signJointWord, type Wanted } f
 import { RegistryWait } from "./registry-wait.ts";
 import { attemptOf } from "./signings.ts";
 
-/** Something that a joint key should sign. */
+/** A payload that a threshold key should sign. */
 export interface Want {
   /** Name of the key. */
   readonly key: string;
   readonly wanted: Wanted;
 }
 
-/** What a holder looks at. */
+/** The replicated state that a shareholder reads. */
 export interface JointView extends KeyView {
   readonly state: KeyView["state"] &
     Pick<MirrorState, "jointKeys" | "signings" | "tsMs" | "convicted">;
 }
 
-/** A threshold key, with all that signing needs of the state. */
+/** A threshold key, with the state that signing needs. */
 type SigningContext = KeyContext & { readonly view: JointView };
 
-/** Returns the signatures that a joint key made, one for each message; `undefined` until they are there. */
+/** Returns a threshold key's signatures for a request, one for each message; `undefined` until signing has finished. */
 export function signaturesFor(
-  { key, wanted }: Want,
+  { key, wanted: payload }: Want,
   { get, state }: Pick<JointView, "get" | "state">,
 ): readonly Uint8Array[] | undefined {
-  const of = state.jointKeys.get(key);
-  const stored = of && get(stateKeys.signing(signingId(of, wanted)));
+  const thresholdKey = state.jointKeys.get(key);
+  const stored = thresholdKey && get(stateKeys.signing(signingId(thresholdKey, payload)));
   return stored && decodeSigning(stored).signatures;
 }
 
-/** A holder with what it signs with. */
+/** A holder with its secret share and the key's VSS commitments. */
 interface OwnShare extends Holder {
   readonly epoch: number;
   readonly share: bigint;
@@ -51,8 +51,9 @@ interface OwnShare extends Holder {
 }
 
 /**
- * A writer's part in joint keys: from what is ordered so far, it tells what this writer has to say. Nonces exist only in
- * memory, and are gone once they are used, or when the host ends: no copy of a disk has any.
+ * A writer's side of the threshold-key protocols: DKG, resharing and FROST signing. It derives the messages that this
+ * writer must send from the replicated state. Nonces exist only in memory, until they are used or the host stops, so no
+ * copy of a disk contains any.
  */
 export class JointHolder {
   readonly #secrets: WriterSecrets;
@@ -62,20 +63,21 @@ export class JointHolder {
   readonly #nonces = new BoundedMap<string, readonly Nonces[]>(noncesMax, "oldest");
   /**
    * Pending messages by name. Each keeps its bytes until it is ordered; `undefined` if there was nothing to send.
-   * Bound: one look: a word for each key and each request of this writer.
+   * Bound: rebuilt by each poll, with the messages for each key and each request of this writer.
    */
-  #due = new Map<string, Uint8Array | undefined>();
-  /** The same at the previous call. Bound: the words of the last look. */
-  #before: ReadonlyMap<string, Uint8Array | undefined> = new Map();
+  #pending = new Map<string, Uint8Array | undefined>();
+  /** The pending messages of the previous poll. Bound: as `#pending`. */
+  #previous: ReadonlyMap<string, Uint8Array | undefined> = new Map();
   #finishesAtMs = Number.POSITIVE_INFINITY;
-  /** Bound: one per joint key. */
+  /** Bound: one entry per threshold key. */
   #overdue: string[] = [];
-  #isPatient = false;
+  #hasDeferredWork = false;
   #nowMs = 0;
   /**
-   * Later attempts, by when this writer saw them first. Bound: one per attempt of this writer; removed after a minute.
+   * When this writer first saw each attempt that is not a request's first. Bound: one entry per attempt of this writer,
+   * removed after a minute.
    */
-  readonly #seen = new Map<string, number>();
+  readonly #firstSeenMs = new Map<string, number>();
 
   constructor(secrets: WriterSecrets) {
     this.#secrets = secrets;
@@ -83,172 +85,199 @@ export class JointHolder {
   }
 
   /**
-   * Returns what this writer has to say now, by what it is for. `wants`: all that it wants signed. `nowMs`: any clock; if it
-   * is left out, this writer is never patient.
+   * Returns the messages that this writer must send now, by name. `requests` is everything that it wants signed.
+   * `nowMs` comes from any clock; without it, no message is deferred.
    */
   look(
     view: JointView,
-    wants: readonly Want[],
+    requests: readonly Want[],
     nowMs: number = Number.POSITIVE_INFINITY,
   ): ReadonlyMap<string, Uint8Array> {
     this.#nowMs = nowMs;
-    for (const [what, atMs] of this.#seen) if (atMs < nowMs - forgottenMs) this.#seen.delete(what);
-    this.#before = this.#due;
-    this.#due = new Map();
+    for (const [name, atMs] of this.#firstSeenMs)
+      if (atMs < nowMs - attemptMemoryMs) this.#firstSeenMs.delete(name);
+    this.#previous = this.#pending;
+    this.#pending = new Map();
     this.#finishesAtMs = Number.POSITIVE_INFINITY;
     this.#overdue = [];
-    this.#isPatient = this.#registry.isWaiting(view, nowMs);
-    const mayDeal = !this.#isPatient;
+    this.#hasDeferredWork = this.#registry.isWaiting(view, nowMs);
+    const mayDeal = !this.#hasDeferredWork;
     let count = 0;
-    const say: Send = (what, build) => {
-      if (this.#before.has(what)) this.#due.set(what, this.#before.get(what));
-      // The rest follows soon: each new word takes some fifty milliseconds to compute.
-      else if (++count > newWordsMax && nowMs !== Number.POSITIVE_INFINITY) this.#isPatient = true;
-      else this.#due.set(what, build());
+    const send: Send = (name, build) => {
+      if (this.#previous.has(name)) this.#pending.set(name, this.#previous.get(name));
+      // Defer the rest to the next poll: each new message takes about 50 ms to compute.
+      else if (++count > newMessagesMax && nowMs !== Number.POSITIVE_INFINITY)
+        this.#hasDeferredWork = true;
+      else this.#pending.set(name, build());
     };
     for (const [name, key] of view.state.jointKeys) {
       const context = { name, key, view, ...sharingsOf(name, view) };
       // The store may be a moment behind the state.
       if (key.round > 0 && context.current?.epoch !== key.epoch) continue;
-      const atMs = this.#dealer.poll(context, say, mayDeal);
+      const atMs = this.#dealer.poll(context, send, mayDeal);
       if (atMs > view.state.tsMs) this.#finishesAtMs = Math.min(this.#finishesAtMs, atMs);
       else this.#overdue.push(`${key.by} ${key.round} ${atMs}`);
-      const own = wants.filter((want) => want.key === name);
-      this.#sign(context, own, say);
+      const own = requests.filter((request) => request.key === name);
+      this.#sign(context, own, send);
     }
-    return new Map([...this.#due].flatMap(([what, body]) => (body ? [[what, body]] : [])));
+    return new Map([...this.#pending].flatMap(([name, body]) => (body ? [[name, body]] : [])));
   }
 
-  /** Order time at which a DKG session finishes if any message is ordered then; infinity if none waits for that. */
+  /** The order time from which any ordered message finishes a DKG session; infinity if no session waits for that. */
   get finishesAtMs(): number {
     return this.#finishesAtMs;
   }
 
   /**
-   * Names the DKG sessions whose time has passed, and that have not finished. Empty commits advance the time, but only a
-   * batch with a message finishes a session.
+   * Identifies the DKG sessions that are past their finishing time. Empty commits advance the time, but only a batch
+   * with a message finishes a session.
    */
   get overdue(): readonly string[] {
     return this.#overdue;
   }
 
-  /** Whether it has more to say, or gives others a moment to finish, and must look again soon. */
+  /** Whether the last poll deferred a message, so that the caller must poll again soon. */
   get isPatient(): boolean {
-    return this.#isPatient;
+    return this.#hasDeferredWork;
   }
 
-  #word({ name, key }: SigningContext, by: OwnShare, says: JointSaying): Uint8Array {
-    const word = {
+  #signMessage({ name, key }: SigningContext, signer: OwnShare, body: JointSaying): Uint8Array {
+    const message = {
       key: name,
       made: key.by,
       round: key.round,
-      epoch: by.epoch,
-      place: by.place,
-      says,
+      epoch: signer.epoch,
+      place: signer.place,
+      says: body,
     };
-    return signJointWord(word, by.key.signer, this.#secrets.group);
+    return signJointWord(message, signer.key.signer, this.#secrets.group);
   }
 
-  /** Asks for signatures, and gives this holder's parts of those that it asked for. */
-  #sign(of: SigningContext, wants: readonly Want[], say: Send): void {
-    const { key, current: now, view } = of;
-    if (now === undefined || key.epoch !== view.configuration.epoch || wants.length === 0) return;
-    const own = holderAmong(now.holders.keys, this.#secrets);
-    const share = this.#dealer.shareIn(now)?.share;
+  /** Requests signatures, and sends this holder's signature shares for the requests that it made. */
+  #sign(context: SigningContext, requests: readonly Want[], send: Send): void {
+    const { key, current, view } = context;
+    if (current === undefined || key.epoch !== view.configuration.epoch || requests.length === 0)
+      return;
+    const own = holderAmong(current.holders.keys, this.#secrets);
+    const share = this.#dealer.shareIn(current)?.share;
     if (own === undefined || share === undefined) return;
-    const signer = { ...own, epoch: key.epoch, share, coefficients: now.coefficients };
-    for (const { wanted } of wants) this.#signOne(of, wanted, { signer, say });
+    const signer = { ...own, epoch: key.epoch, share, coefficients: current.coefficients };
+    for (const { wanted: payload } of requests)
+      this.#signOne(context, payload, { signer, say: send });
   }
 
   #signOne(
-    of: SigningContext,
-    wanted: Wanted,
-    { signer, say }: { readonly signer: OwnShare; readonly say: Send },
+    context: SigningContext,
+    payload: Wanted,
+    { signer, say: send }: { readonly signer: OwnShare; readonly say: Send },
   ): void {
-    const id = signingId(of.key, wanted);
-    const stored = of.view.get(stateKeys.signing(id));
+    const id = signingId(context.key, payload);
+    const stored = context.view.get(stateKeys.signing(id));
     const signing = stored && decodeSigning(stored);
     if (signing?.signatures !== undefined) return;
-    if (signing !== undefined && this.#takesPart(of, { id, signing, signer, say })) return;
-    const turn = signing?.turns.get(signer.place) ?? 0;
-    const atMs = of.view.state.tsMs;
-    // It counts for a while only, and is said in other words then.
-    say(`ask ${id} ${of.key.round} ${turn} ${Math.floor(atMs / renewedMs)}`, () => {
-      const commitments = this.#commit(messagesOf(wanted).length, signer.share);
-      return this.#word(of, signer, { kind: "asks", wanted, turn, atMs, commitments });
-    });
+    if (
+      signing !== undefined &&
+      this.#continueAttempts(context, { id, signing, signer, say: send })
+    )
+      return;
+    const sequence = signing?.turns.get(signer.place) ?? 0;
+    const atMs = context.view.state.tsMs;
+    // A request expires, so its name changes periodically, and a fresh one is sent.
+    send(
+      `ask ${id} ${context.key.round} ${sequence} ${Math.floor(atMs / requestRenewalMs)}`,
+      () => {
+        const commitments = this.#commit(messagesOf(payload).length, signer.share);
+        return this.#signMessage(context, signer, {
+          kind: "asks",
+          wanted: payload,
+          turn: sequence,
+          atMs,
+          commitments,
+        });
+      },
+    );
   }
 
   /**
-   * Gives this holder's parts where it takes part in an attempt, and still has the nonces. Returns false if it neither does
-   * so nor waits for an attempt.
+   * Sends this holder's signature shares for each attempt that includes it and whose nonces it still has. Returns false
+   * if it is in no such attempt and is not waiting for one.
    */
-  #takesPart(
-    of: SigningContext,
-    by: { readonly id: Digest; readonly signing: Signing; signer: OwnShare; readonly say: Send },
+  #continueAttempts(
+    context: SigningContext,
+    options: {
+      readonly id: Digest;
+      readonly signing: Signing;
+      signer: OwnShare;
+      readonly say: Send;
+    },
   ): boolean {
-    const { id, signing, signer, say } = by;
-    const { place, coefficients } = signer;
-    const waits = signing.waiting.get(place);
-    let isBusy = waits !== undefined && this.#nonces.has(nameOf(waits));
-    for (const { signers, words } of signing.attempts) {
-      const commitments = signers.get(place);
-      if (commitments === undefined || words.has(place)) continue;
-      const attempt = attemptOf(signing.wanted, signers, { key: of.key, coefficients });
-      const what = `sign ${attemptId(attempt)}`;
-      if (!this.#nonces.has(nameOf(commitments)) && !this.#before.has(what)) continue;
+    const { id, signing, signer, say: send } = options;
+    const { place: index, coefficients } = signer;
+    const waitingCommitments = signing.waiting.get(index);
+    let isBusy = waitingCommitments !== undefined && this.#nonces.has(nonceKey(waitingCommitments));
+    for (const { signers, words: responses } of signing.attempts) {
+      const commitments = signers.get(index);
+      if (commitments === undefined || responses.has(index)) continue;
+      const attempt = attemptOf(signing.wanted, signers, { key: context.key, coefficients });
+      const messageName = `sign ${attemptId(attempt)}`;
+      if (!this.#nonces.has(nonceKey(commitments)) && !this.#previous.has(messageName)) continue;
       isBusy = true;
-      if (signing.attempts[0]?.signers !== signers && !this.#isDue(what)) continue;
-      say(what, () => {
-        const says = this.#partsOf(attempt, commitments, signer);
-        return this.#word(of, signer, { kind: "signs", signing: id, ...says });
+      if (signing.attempts[0]?.signers !== signers && !this.#isDue(messageName)) continue;
+      send(messageName, () => {
+        const body = this.#signShares(attempt, commitments, signer);
+        return this.#signMessage(context, signer, { kind: "signs", signing: id, ...body });
       });
     }
     return isBusy;
   }
 
-  /** Whether the attempts before this one had their time. Mostly they succeed, and this one is not needed. */
-  #isDue(what: string): boolean {
-    const seenMs = this.#seen.get(what) ?? this.#nowMs;
-    this.#seen.set(what, seenMs);
-    const isDue = this.#nowMs >= seenMs + timeoutMs || this.#nowMs === Number.POSITIVE_INFINITY;
-    this.#isPatient ||= !isDue;
+  /** Whether the earlier attempts have timed out. They usually succeed, and then this one is not needed. */
+  #isDue(name: string): boolean {
+    const seenMs = this.#firstSeenMs.get(name) ?? this.#nowMs;
+    this.#firstSeenMs.set(name, seenMs);
+    const isDue =
+      this.#nowMs >= seenMs + attemptTimeoutMs || this.#nowMs === Number.POSITIVE_INFINITY;
+    this.#hasDeferredWork ||= !isDue;
     return isDue;
   }
 
-  #partsOf(
+  #signShares(
     attempt: Attempt,
     commitments: readonly Uint8Array[],
-    { place, share }: OwnShare,
+    { place: index, share }: OwnShare,
   ): Omit<Extract<JointSaying, { kind: "signs" }>, "kind" | "signing"> {
-    const nonces = defined(this.#nonces.get(nameOf(commitments)), "unused nonces");
-    // They are gone before anybody sees what was made with them.
-    this.#nonces.delete(nameOf(commitments));
-    const parts = signaturesIn(attempt).map((one, i) =>
-      one.part(place, share, defined(nonces[i], "nonces for each message")),
+    const nonces = defined(this.#nonces.get(nonceKey(commitments)), "unused nonces");
+    // Delete the nonces before any signature share made with them leaves this function.
+    this.#nonces.delete(nonceKey(commitments));
+    const signatureShares = signaturesIn(attempt).map((signing, i) =>
+      signing.part(index, share, defined(nonces[i], "nonces for each message")),
     );
-    return { attempt: attemptId(attempt), parts, next: this.#commit(parts.length, share) };
+    return {
+      attempt: attemptId(attempt),
+      parts: signatureShares,
+      next: this.#commit(signatureShares.length, share),
+    };
   }
 
-  /** Makes nonces for some messages, and returns the commitments to them. */
-  #commit(messages: number, share: bigint): readonly Uint8Array[] {
-    const made = Array.from({ length: messages }, () => newNonces(share, this.#secrets.random));
-    const commitments = made.map(({ commitment }) => commitment);
+  /** Generates nonces for `count` messages, and returns the commitments to them. */
+  #commit(count: number, share: bigint): readonly Uint8Array[] {
+    const generated = Array.from({ length: count }, () => newNonces(share, this.#secrets.random));
+    const commitments = generated.map(({ commitment }) => commitment);
     this.#nonces.set(
-      nameOf(commitments),
-      made.map(({ nonces }) => nonces),
+      nonceKey(commitments),
+      generated.map(({ nonces }) => nonces),
     );
     return commitments;
   }
 }
 
-/** Time for an attempt until a writer takes part in the next one, and until it forgets both, milliseconds. */
-const [timeoutMs, forgottenMs] = [100, 60_000];
-/** New words in one look. */
-const newWordsMax = 2;
-/** Time after which it asks in other words, milliseconds. */
-const renewedMs = 600_000;
-/** Requests whose nonces are remembered. */
+/** How long a writer waits before it signs in a later attempt, and how long it remembers that attempt, milliseconds. */
+const [attemptTimeoutMs, attemptMemoryMs] = [100, 60_000];
+/** The maximum number of new messages that one poll builds. */
+const newMessagesMax = 2;
+/** How often a signing request is sent afresh, milliseconds. */
+const requestRenewalMs = 600_000;
+/** The maximum number of requests whose nonces are kept. */
 const noncesMax = 4096;
 
-const nameOf = ([first]: readonly Uint8Array[]): string => toHex(first ?? new Uint8Array(0));
+const nonceKey = ([first]: readonly Uint8Array[]): string => toHex(first ?? new Uint8Array(0));

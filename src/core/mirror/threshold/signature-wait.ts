@@ -3,12 +3,15 @@ import type { MirrorState, SignatureWait } from "../state.ts";
 import type { Change, ChangeList } from "../tree/changes.ts";
 import { type KeyRule, rulesFor, signingRules } from "./signing-rules.ts";
 
-/** Whether the writers hold a key together. */
-export function isJointKey({ jointKeys }: Pick<MirrorState, "jointKeys">, key: PublicKey): boolean {
-  return [...jointKeys.values()].some(({ publicKey }) => publicKey === key);
+/** Whether a public key is one of the network's threshold keys. */
+export function isJointKey(
+  { jointKeys: thresholdKeys }: Pick<MirrorState, "jointKeys">,
+  key: PublicKey,
+): boolean {
+  return [...thresholdKeys.values()].some(({ publicKey }) => publicKey === key);
 }
 
-/** The rules for files of a tree, by keys that the writers have. A split or a refounding can lose one. */
+/** The signing rules of a tree whose keys still exist. A split or a refounding can lose a key. */
 export function rulesInForce(
   state: Pick<MirrorState, "jointKeys" | "policy">,
   tree: string,
@@ -35,20 +38,22 @@ export function* requiredWait(
 }
 
 /**
- * Whether the conflicts of a signed update are the writers' own: they expected a signature that they remove, and have
- * renewed it meanwhile. `signed` is their list, `asked` that of the publisher.
+ * Whether only the writers' own changes cause the conflicts of a signature update: it removes a signature file that
+ * they have since renewed. `signed` is the writers' change list, and `requested` is the publisher's.
  */
 export function* isOwnConflict(
   paths: readonly string[],
-  { signed, asked }: { readonly signed: ChangeList; readonly asked: ChangeList },
+  { signed, asked: requested }: { readonly signed: ChangeList; readonly asked: ChangeList },
 ): Steps<boolean> {
   const conflicts = new Set(paths);
   const atConflicts = ({ changes }: ChangeList): ReadonlyMap<string, Change> =>
-    new Map(changes.filter(({ path }) => conflicts.has(path)).map((one) => [one.path, one]));
+    new Map(
+      changes.filter(({ path }) => conflicts.has(path)).map((change) => [change.path, change]),
+    );
   const own = atConflicts(signed);
   yield signed.changes.length;
-  const theirs = atConflicts(asked);
-  yield asked.changes.length;
+  const theirs = atConflicts(requested);
+  yield requested.changes.length;
   return paths.every((path) => {
     const change = own.get(path);
     const isRemoval = change !== undefined && change.leaf === undefined;

@@ -1,54 +1,65 @@
 import { type PublicKey, type Steps, withoutEnd } from "../../base/index.ts";
 import { isPlainTreeName } from "../tree/path.ts";
 
-/** Forms of signatures that other programs check. */
+/** Signature formats that external programs verify. */
 export const signatureForms = ["openpgp", "ssh", "minisign", "signify", "nix", "note"] as const;
 /** One of {@link signatureForms}. */
 export type SignatureForm = (typeof signatureForms)[number];
 
-/** What the writers sign together with a joint key: files of a tree. */
+/** Selects the files of a tree that a threshold key signs. */
 export interface SigningRule {
   readonly form: SignatureForm;
   readonly tree: string;
-  /** Names on the way to the files. `*` stands for any letters, the name `**` for any names. */
+  /**
+   * The components of a path pattern. `*` matches any characters in a name, and the component `**` any number of names.
+   */
   readonly path: readonly string[];
-  /** Days for which a signature counts. A new one follows each day. */
+  /** Days for which a signature is valid. It is renewed daily. */
   readonly days?: number | undefined;
-  /** Seconds after which an update appears without a signature; `undefined` if it waits. */
+  /** Seconds after which an update is published unsigned; `undefined` if it waits indefinitely. */
   readonly patienceS?: number | undefined;
 }
 
 const prefix = "sign:";
-/** What a joint key may sign before anybody says so: nothing. */
+/** The initial rule of a threshold key: it signs nothing. */
 export const noRule: string = prefix;
-/** The key signs the checkpoints of the log. */
+/** The rule by which a key signs the checkpoints of the transparency log. */
 export const logRule: string = `${prefix}log`;
 
-/** Whether a pattern of a grant says what a joint key signs, in a form that can be read. */
+/** Whether a grant's pattern is a well-formed rule for a threshold key. */
 export function isSigningPattern(pattern: string): boolean {
   return pattern === noRule || pattern === logRule || readRule(pattern) !== undefined;
 }
 
-const form = /^sign:([a-z]+)(?:,days=([1-9]\d{0,2}))?(?:,wait=([1-9]\d{0,6}))?:([^/]+)\/(.+)$/;
+const rulePattern =
+  /^sign:([a-z]+)(?:,days=([1-9]\d{0,2}))?(?:,wait=([1-9]\d{0,6}))?:([^/]+)\/(.+)$/;
 
-/** Reads a rule from the pattern of a grant; `undefined` if it is none. */
+/** Parses a rule from a grant's pattern; `undefined` if the pattern is not a rule. */
 export function readRule(pattern: string): SigningRule | undefined {
-  const [, name, days, wait, tree = "", path = ""] = form.exec(pattern) ?? [];
-  const known = signatureForms.find((one) => one === name);
+  const [, name, days, wait, tree = "", path = ""] = rulePattern.exec(pattern) ?? [];
+  const format = signatureForms.find((candidate) => candidate === name);
   const names = path.split("/");
-  if (known === undefined || !isPlainTreeName(tree) || names.includes("")) return undefined;
+  if (format === undefined || !isPlainTreeName(tree) || names.includes("")) return undefined;
   return {
-    ...{ form: known, tree, path: names },
+    form: format,
+    tree,
+    path: names,
     days: days === undefined ? undefined : Number(days),
     patienceS: wait === undefined ? undefined : Number(wait),
   };
 }
 
 /** The pattern that {@link readRule} reads. */
-export function writeRule({ form: name, tree, path, days, patienceS }: SigningRule): string {
-  const fresh = days === undefined ? "" : `,days=${days}`;
-  const wait = patienceS === undefined ? "" : `,wait=${patienceS}`;
-  return `${prefix}${name}${fresh}${wait}:${tree}/${path.join("/")}`;
+export function writeRule({
+  form: name,
+  tree,
+  path,
+  days,
+  patienceS: timeoutS,
+}: SigningRule): string {
+  const validity = days === undefined ? "" : `,days=${days}`;
+  const wait = timeoutS === undefined ? "" : `,wait=${timeoutS}`;
+  return `${prefix}${name}${validity}${wait}:${tree}/${path.join("/")}`;
 }
 
 /** A rule with its key. */
@@ -58,15 +69,15 @@ export interface KeyRule {
   readonly rule: SigningRule;
 }
 
-/** The publishers of a policy, as far as rules concern them. */
+/** The fields of a policy's publishers that rules need. */
 type Publishers = readonly {
   readonly key: PublicKey;
   readonly name: string;
   readonly trees: readonly string[];
 }[];
 
-/** Bound: weak: an entry goes with its policy. */
-const rulesOf = new WeakMap<Publishers, readonly KeyRule[]>();
+/** Caches the parsed rules. Bound: weak, so an entry is collected with its policy. */
+const rulesCache = new WeakMap<Publishers, readonly KeyRule[]>();
 
 /** All rules of a policy. */
 export function signingRules({
@@ -74,106 +85,108 @@ export function signingRules({
 }: {
   readonly publishers: Publishers;
 }): readonly KeyRule[] {
-  const known = rulesOf.get(publishers);
-  if (known !== undefined) return known;
+  const cached = rulesCache.get(publishers);
+  if (cached !== undefined) return cached;
   const rules = publishers.flatMap(({ key, name, trees }) =>
     trees.flatMap((pattern) => {
       const rule = pattern.startsWith(prefix) ? readRule(pattern) : undefined;
       return rule === undefined ? [] : [{ key, name, rule }];
     }),
   );
-  rulesOf.set(publishers, rules);
+  rulesCache.set(publishers, rules);
   return rules;
 }
 
-/** Names that files with signatures have. */
-const ofSignature = /(^|\/)(InRelease|Release\.gpg)$|\.(asc|sig|minisig|sshsig|note)$/;
+/** Matches the names of signature files. */
+const signatureFileName = /(^|\/)(InRelease|Release\.gpg)$|\.(asc|sig|minisig|sshsig|note)$/;
 
 /** Whether a file looks like a signature of another one. */
-export const isSignature = (path: string): boolean => ofSignature.test(path);
+export const isSignature = (path: string): boolean => signatureFileName.test(path);
 
-/** Whether a rule covers a path of its tree, and not only because it covers what that is a signature of. */
+/** Whether a rule covers a path of its tree. It does not cover the signature file of a file that it covers. */
 export function isCovered({ path: pattern }: Pick<SigningRule, "path">, path: string): boolean {
-  // Most paths differ in their first name already.
+  // Most paths already differ in their first component.
   const [first = ""] = pattern;
   if (!first.includes("*") && !path.startsWith(first)) return false;
-  if (!isNamed(pattern, path)) return false;
-  return !isSignature(path) || !isNamed(pattern, signedBy(path));
+  if (!matchesPath(pattern, path)) return false;
+  return !isSignature(path) || !matchesPath(pattern, signedFile(path));
 }
 
 /** The file to which a signature belongs. */
-const signedBy = (path: string): string =>
+const signedFile = (path: string): string =>
   path.endsWith("InRelease")
     ? `${path.slice(0, -"InRelease".length)}Release`
     : path.slice(0, path.lastIndexOf("."));
 
-/** The rules that cover a path. A file gets one signature of each form: the first rule decides by whom. */
+/** The rules that cover a path. A file gets one signature per format, from the key of the first such rule. */
 export function rulesOn(rules: readonly KeyRule[], path: string): readonly KeyRule[] {
-  const on = rules.filter(({ rule }) => isCovered(rule, path));
-  return on.filter((one, i) => on.findIndex(({ rule }) => rule.form === one.rule.form) === i);
+  const covering = rules.filter(({ rule }) => isCovered(rule, path));
+  return covering.filter(
+    (keyRule, i) => covering.findIndex(({ rule }) => rule.form === keyRule.rule.form) === i,
+  );
 }
 
-function isNamed(pattern: readonly string[], path: string): boolean {
+function matchesPath(pattern: readonly string[], path: string): boolean {
   return matches(pattern, path.split("/"), {
     isAny: (name) => name === "**",
-    fits: (name, found) =>
-      name === found ||
-      matches([...name], [...found], {
+    fits: (name, component) =>
+      name === component ||
+      matches([...name], [...component], {
         isAny: (letter) => letter === "*",
         fits: (letter, other) => letter === other,
       }),
   });
 }
 
-/** Compares items with a pattern in which some stand for any number of items. Time: the product of both lengths. */
+/** Glob matching, in which a wildcard matches any number of items. Its time is the product of both lengths. */
 function matches(
   pattern: readonly string[],
   items: readonly string[],
   {
     isAny,
     fits,
-  }: { isAny: (one: string) => boolean; fits: (one: string, item: string) => boolean },
+  }: { isAny: (token: string) => boolean; fits: (token: string, item: string) => boolean },
 ): boolean {
-  let [at, item] = [0, 0];
-  let [any, from] = [-1, 0];
-  while (item < items.length) {
-    const one = pattern[at];
-    if (one !== undefined && isAny(one)) {
-      [any, from] = [at, item];
-      at++;
-    } else if (one !== undefined && fits(one, items[item] ?? "")) {
-      at++;
-      item++;
-    } else if (any >= 0) {
-      from++;
-      [at, item] = [any + 1, from];
+  let [patternIndex, itemIndex] = [0, 0];
+  let [wildcardIndex, wildcardStart] = [-1, 0];
+  while (itemIndex < items.length) {
+    const token = pattern[patternIndex];
+    if (token !== undefined && isAny(token)) {
+      [wildcardIndex, wildcardStart] = [patternIndex, itemIndex];
+      patternIndex++;
+    } else if (token !== undefined && fits(token, items[itemIndex] ?? "")) {
+      patternIndex++;
+      itemIndex++;
+    } else if (wildcardIndex >= 0) {
+      wildcardStart++;
+      [patternIndex, itemIndex] = [wildcardIndex + 1, wildcardStart];
     } else return false;
   }
-  return pattern.slice(at).every(isAny);
+  return pattern.slice(patternIndex).every(isAny);
 }
 
 const pathsPerStep = 1000;
 
-/** The rules that apply to some changes of their tree; none for most. */
+/** The rules that cover at least one of the changed paths. For most change lists there are none. */
 export function* rulesFor(
   rules: readonly KeyRule[],
   changes: readonly { readonly path: string }[],
 ): Steps<readonly KeyRule[]> {
   const found = new Set<KeyRule>();
-  for (const one of rules)
+  for (const keyRule of rules)
     for (const [i, { path }] of changes.entries()) {
       if (i % pathsPerStep === pathsPerStep - 1) yield pathsPerStep;
-      if (!isCovered(one.rule, path)) continue;
-      found.add(one);
+      if (!isCovered(keyRule.rule, path)) continue;
+      found.add(keyRule);
       break;
     }
   return [...found];
 }
 
-/** Paths that a form of signatures makes beside a file, or in its place. Publishers need not have them. */
+/** The paths of the signature files that a format adds for a file. Publishers need not supply them. */
 export function madeBeside(form: SignatureForm, path: string): readonly string[] {
   const isRelease = /(^|\/)Release$/.test(path);
-  const beside: Readonly<Record<SignatureForm, readonly string[]>> = {
+  const pathsByFormat: Readonly<Record<SignatureForm, readonly string[]>> = {
     openpgp: isRelease
       ? [`${path.slice(0, -"Release".length)}InRelease`, `${path}.gpg`]
       : [`${path}.asc`],
@@ -183,10 +196,10 @@ export function madeBeside(form: SignatureForm, path: string): readonly string[]
     nix: [],
     note: [`${path}.note`],
   };
-  return beside[form];
+  return pathsByFormat[form];
 }
 
-/** The description without the signature of this key. */
+/** Returns a Nix narinfo without this key's signature. */
 export function unsignedNarinfo(text: string, name: string): string {
   const lines = text.split("\n").filter((line) => !line.startsWith(`Sig: ${name}:`));
   return `${withoutEnd(lines.join("\n"), "\n")}\n`;

@@ -33,31 +33,31 @@ import {
   type Wanted,
 } from "./messages.ts";
 
-/** Order time for which a request and its signatures are kept, milliseconds. */
-const keptMs = 3_600_000;
-/** How often a writer can leave an attempt without its part. It may lose its nonces, but not for ever. */
-const debtsMax = 3;
-/** How far a writer may be ahead of the order's time, milliseconds. */
+/** How long a request and its signatures are kept. Order time, milliseconds. */
+const retentionMs = 3_600_000;
+/** How many attempts a writer may abandon. An honest writer can lose its nonces, but not indefinitely often. */
+const abandonsMax = 3;
+/** How far a request's timestamp may be ahead of order time, milliseconds. */
 const aheadMs = 60_000;
-/** Attempts at one request that may still succeed. Whoever is in an older one has given its part since, or failed. */
+/** The attempts of one request that are kept. Each signer of an older one has since sent its shares, or has failed. */
 const attemptsMax = 3;
-/** Work of using one message's commitments of one signer, in the units of `Steps`. */
+/** Work of processing one signer's commitment for one message, in the units of `Steps`. */
 const messageWork = 20;
 
-/** An update that the writers signed themselves, and who did. */
+/** An update that a threshold key signed, and the writers that took part. */
 export interface SignedTogether {
   readonly body: Uint8Array;
   readonly signature: Uint8Array;
   readonly signers: readonly Author[];
 }
 
-interface Around {
+interface SigningKey {
   readonly key: JointKey;
   readonly coefficients: readonly Uint8Array[];
   readonly needs: number;
 }
 
-const nothing: Omit<Signing, "wanted"> = {
+const emptySigning: Omit<Signing, "wanted"> = {
   waiting: new Map(),
   attempts: [],
   turns: new Map(),
@@ -67,8 +67,9 @@ const nothing: Omit<Signing, "wanted"> = {
 };
 
 /**
- * Requests for signatures by a joint key. The order fixes who signs together, and with which nonces. Whoever gave its part
- * waits with new ones: if another one does not, the others need no time limit to go on without it (after ROAST, 2022).
+ * Coordinates FROST signing on the ledger of one batch. The total order fixes the signers and nonces of each attempt. A
+ * signer sends fresh commitments with its signature shares. So if another signer fails, the rest start a new attempt
+ * without needing a timeout (after ROAST, 2022).
  */
 export class Signings {
   readonly #ledger: Ledger;
@@ -84,157 +85,195 @@ export class Signings {
     this.#ledger.state = { ...this.#ledger.state, signings };
   }
 
-  #keep(id: Digest, open: OpenSigning, signing: Signing): void {
+  #save(id: Digest, open: OpenSigning, signing: Signing): void {
     this.#ledger.writes.set(stateKeys.signing(id), encodeSigning(signing));
     const isDone = signing.signatures !== undefined;
-    const now = { ...open, isDone, words: open.words + 1 };
-    this.#setAll(new Map([...this.#ledger.state.signings, [id, now]]));
+    const updated = { ...open, isDone, words: open.words + 1 };
+    this.#setAll(new Map([...this.#ledger.state.signings, [id, updated]]));
   }
 
   #read(id: Digest): Signing {
     return decodeSigning(defined(this.#ledger.get(stateKeys.signing(id)), "an open request"));
   }
 
-  #drop(isGone: (signing: OpenSigning, id: Digest) => boolean): void {
+  #drop(shouldDrop: (signing: OpenSigning, id: Digest) => boolean): void {
     const { signings } = this.#ledger.state;
-    const gone = [...signings].filter(([id, one]) => isGone(one, id));
-    if (gone.length === 0) return;
-    for (const [id] of gone) this.#ledger.writes.set(stateKeys.signing(id), undefined);
-    const left = new Map(signings);
-    for (const [id] of gone) left.delete(id);
-    this.#setAll(left);
+    const dropped = [...signings].filter(([id, signing]) => shouldDrop(signing, id));
+    if (dropped.length === 0) return;
+    for (const [id] of dropped) this.#ledger.writes.set(stateKeys.signing(id), undefined);
+    const remaining = new Map(signings);
+    for (const [id] of dropped) remaining.delete(id);
+    this.#setAll(remaining);
   }
 
-  /** Forgets what is asked of a key: other writers have its shares now. */
+  /** Drops a key's unfinished requests, because its shares have changed. */
   forgetOpen(name: string): void {
     this.#drop(({ key, isDone }) => key === name && !isDone);
   }
 
-  /** Forgets all that a key has signed. */
+  /** Drops all requests and signatures of a key. */
   forget(name: string): void {
     this.#drop(({ key }) => key === name);
     this.#ledger.writes.set(stateKeys.signedCheckpoint(name), undefined);
   }
 
   forgetOne(id: Digest): void {
-    this.#drop((_, one) => one === id);
+    this.#drop((_, candidate) => candidate === id);
   }
 
   expire(): void {
     const { tsMs } = this.#ledger.state;
-    this.#drop(({ sinceMs }) => sinceMs < tsMs - keptMs);
+    this.#drop(({ sinceMs }) => sinceMs < tsMs - retentionMs);
   }
 
-  /** Whether a writer may begin one more request. Each has its own room. */
-  #hasRoom(place: number): boolean {
+  /**
+   * Whether a writer may open another request. Each writer has its own limit. Evicts the oldest finished request if
+   * needed.
+   */
+  #makeCapacity(index: number): boolean {
     const { signings } = this.#ledger.state;
     const open = [...signings.values()].filter(({ isDone }) => !isDone);
-    if (open.filter(({ by }) => by === place).length >= limits.signingsPerWriterMax) return false;
+    if (
+      open.filter(({ by: requester }) => requester === index).length >= limits.signingsPerWriterMax
+    )
+      return false;
     if (signings.size < limits.signingsMax) return true;
     const [oldest] = [...signings].find(([, { isDone }]) => isDone) ?? [];
     if (oldest !== undefined) this.forgetOne(oldest);
     return oldest !== undefined;
   }
 
-  *onAsks(word: KeyMessage<"asks">, of: Around): Steps<string | undefined> {
-    const { place, key: name, says } = word;
-    const { wanted, commitments } = says;
-    if (!isFit(messagesOf(wanted), commitments, of.needs)) return "MALFORMED_SHAPE";
-    const id = signingId(of.key, wanted);
+  *onAsks(message: KeyMessage<"asks">, signingKey: SigningKey): Steps<string | undefined> {
+    const { place: index, key: name, says: body } = message;
+    const { wanted: payload, commitments } = body;
+    if (!isWithinLimits(messagesOf(payload), commitments, signingKey.needs))
+      return "MALFORMED_SHAPE";
+    const id = signingId(signingKey.key, payload);
     const { signings, tsMs, convicted } = this.#ledger.state;
-    // Until then, the request is known, and each turn counts once.
-    if (says.atMs + keptMs < tsMs || says.atMs > tsMs + aheadMs) return "KNOWN_SIGNATURE";
+    // Within this window the request is still stored, so its sequence numbers prevent replays.
+    if (body.atMs + retentionMs < tsMs || body.atMs > tsMs + aheadMs) return "KNOWN_SIGNATURE";
     const known = signings.get(id);
     if (known?.isDone === true) return "KNOWN_SIGNATURE";
-    if (convicted.has(Author(place - 1))) return "KNOWN_LIAR";
-    if (known === undefined && !this.#hasRoom(place)) return "BUSY";
-    const before = known === undefined ? { ...nothing, wanted } : this.#read(id);
-    if ((before.turns.get(place) ?? 0) !== says.turn) return "KNOWN_SIGNATURE";
-    const begun = { key: name, by: place, sinceMs: tsMs, isDone: false, words: 0 };
-    return yield* this.#wait([id, known ?? begun], before, { place, commitments, of });
+    if (convicted.has(Author(index - 1))) return "KNOWN_LIAR";
+    if (known === undefined && !this.#makeCapacity(index)) return "BUSY";
+    const before = known === undefined ? { ...emptySigning, wanted: payload } : this.#read(id);
+    if ((before.turns.get(index) ?? 0) !== body.turn) return "KNOWN_SIGNATURE";
+    const opened = { key: name, by: index, sinceMs: tsMs, isDone: false, words: 0 };
+    return yield* this.#addCommitments([id, known ?? opened], before, {
+      place: index,
+      commitments,
+      signingKey,
+    });
   }
 
-  /** Lets a writer wait with new commitments, and begins an attempt if enough do. */
-  *#wait(
+  /**
+   * Adds a writer's fresh commitments to the waiting set, and begins an attempt once a threshold of writers is waiting.
+   */
+  *#addCommitments(
     [id, open]: readonly [Digest, OpenSigning],
     signing: Signing,
-    by: { readonly place: number; readonly commitments: readonly Uint8Array[]; of: Around },
+    options: {
+      readonly place: number;
+      readonly commitments: readonly Uint8Array[];
+      signingKey: SigningKey;
+    },
   ): Steps<string | undefined> {
-    const { place, commitments, of } = by;
-    const isOwing = ({ signers, words }: Signers): boolean =>
-      signers.has(place) && !words.has(place);
-    const left = signing.attempts.filter(isOwing).length;
-    const debt = (signing.debts.get(place) ?? 0) + left;
-    if (signing.liars.has(place) || debt > debtsMax) return "KNOWN_LIAR";
+    const { place: index, commitments, signingKey } = options;
+    const lacksShares = ({ signers, words: responses }: Signers): boolean =>
+      signers.has(index) && !responses.has(index);
+    const abandoned = signing.attempts.filter(lacksShares).length;
+    const abandonCount = (signing.debts.get(index) ?? 0) + abandoned;
+    if (signing.liars.has(index) || abandonCount > abandonsMax) return "KNOWN_LIAR";
     yield messageWork * commitments.length;
     if (!commitments.every(isCommitment)) return "MALFORMED_SHAPE";
-    const waiting = new Map([...signing.waiting, [place, commitments]]);
-    const turns = new Map([...signing.turns, [place, (signing.turns.get(place) ?? 0) + 1]]);
-    const debts = new Map([...signing.debts, [place, debt]]);
-    // Nobody can finish what it left.
-    const attempts = signing.attempts.filter((attempt) => !isOwing(attempt));
-    this.#keep(id, open, withAttempt({ ...signing, waiting, turns, debts, attempts }, of.needs));
+    const waiting = new Map([...signing.waiting, [index, commitments]]);
+    const commitmentCounts = new Map([
+      ...signing.turns,
+      [index, (signing.turns.get(index) ?? 0) + 1],
+    ]);
+    const abandonCounts = new Map([...signing.debts, [index, abandonCount]]);
+    // The attempts that this writer abandoned can never finish.
+    const attempts = signing.attempts.filter((attempt) => !lacksShares(attempt));
+    this.#save(
+      id,
+      open,
+      withAttempt(
+        { ...signing, waiting, turns: commitmentCounts, debts: abandonCounts, attempts },
+        signingKey.needs,
+      ),
+    );
     return undefined;
   }
 
-  *onSigns(word: KeyMessage<"signs">, of: Around): Steps<string | SignedTogether | undefined> {
-    const { place, says } = word;
-    const open = this.#ledger.state.signings.get(says.signing);
-    if (open === undefined || open.isDone || open.key !== word.key) return "NOT_PENDING";
-    const signing = this.#read(says.signing);
-    const { wanted, attempts } = signing;
-    const number = attempts.findIndex(
-      ({ signers }) => attemptId(attemptOf(wanted, signers, of)) === says.attempt,
+  *onSigns(
+    message: KeyMessage<"signs">,
+    signingKey: SigningKey,
+  ): Steps<string | SignedTogether | undefined> {
+    const { place: index, says: body } = message;
+    const open = this.#ledger.state.signings.get(body.signing);
+    if (open === undefined || open.isDone || open.key !== message.key) return "NOT_PENDING";
+    const signing = this.#read(body.signing);
+    const { wanted: payload, attempts } = signing;
+    const position = attempts.findIndex(
+      ({ signers }) => attemptId(attemptOf(payload, signers, signingKey)) === body.attempt,
     );
-    const found = attempts[number];
-    if (found?.signers.has(place) !== true) return "NOT_PENDING";
-    if (found.words.has(place)) return "KNOWN_SIGNATURE";
-    const attempt = attemptOf(wanted, found.signers, of);
-    if (says.parts.length !== attempt.messages.length) return "MALFORMED_SHAPE";
-    const words = new Map([...found.words, [place, word]]);
-    const after = { ...signing, attempts: attempts.with(number, { ...found, words }) };
-    if (words.size === found.signers.size) {
-      yield messageWork * attempt.messages.length * words.size;
-      const signatures = joined(attempt, words);
-      const key = defined(of.key.publicKey, "a key that signs");
-      const areRight = signatures.every((signature, i) =>
+    const found = attempts[position];
+    if (found?.signers.has(index) !== true) return "NOT_PENDING";
+    if (found.words.has(index)) return "KNOWN_SIGNATURE";
+    const attempt = attemptOf(payload, found.signers, signingKey);
+    if (body.parts.length !== attempt.messages.length) return "MALFORMED_SHAPE";
+    const responses = new Map([...found.words, [index, message]]);
+    const after = { ...signing, attempts: attempts.with(position, { ...found, words: responses }) };
+    if (responses.size === found.signers.size) {
+      yield messageWork * attempt.messages.length * responses.size;
+      const signatures = aggregateSignatures(attempt, responses);
+      const key = defined(signingKey.key.publicKey, "a key that signs");
+      const areValid = signatures.every((signature, i) =>
         this.#config.verifier.verify(key, attempt.messages[i] ?? signature, signature),
       );
-      if (areRight) return this.#finish([says.signing, open], { ...after, signatures }, attempt);
-      const others = attempts.filter((one) => one !== found);
-      this.#blame([says.signing, open], { ...signing, attempts: others }, { attempt, words, of });
+      if (areValid) return this.#finish([body.signing, open], { ...after, signatures }, attempt);
+      const others = attempts.filter((other) => other !== found);
+      this.#blame(
+        [body.signing, open],
+        { ...signing, attempts: others },
+        { attempt, words: responses, signingKey },
+      );
       return undefined;
     }
-    this.#keep(says.signing, open, after);
-    if (says.next.length !== attempt.messages.length) return undefined;
-    // Whatever is wrong with its commitments, its parts count.
-    const now = defined(this.#ledger.state.signings.get(says.signing), "an open request");
-    yield* this.#wait([says.signing, now], after, { place, commitments: says.next, of });
+    this.#save(body.signing, open, after);
+    if (body.next.length !== attempt.messages.length) return undefined;
+    // Its signature shares count even if its fresh commitments are rejected.
+    const updated = defined(this.#ledger.state.signings.get(body.signing), "an open request");
+    yield* this.#addCommitments([body.signing, updated], after, {
+      place: index,
+      commitments: body.next,
+      signingKey,
+    });
     return undefined;
   }
 
   #finish(
     [id, open]: readonly [Digest, OpenSigning],
-    { wanted, signatures }: Signing,
+    { wanted: payload, signatures }: Signing,
     { signers }: Attempt,
   ): SignedTogether | undefined {
-    this.#keep(id, open, { ...nothing, wanted, signatures });
+    this.#save(id, open, { ...emptySigning, wanted: payload, signatures });
     const signature = defined(signatures?.[0], "a signature for each message");
     const { jointKeys } = this.#ledger.state;
     const key = defined(jointKeys.get(open.key), "the key that signed");
-    if (wanted.kind === "certificate") {
+    if (payload.kind === "certificate") {
       const certified = { ...key, certificate: signature, words: key.words + 1 };
-      const all = new Map([...jointKeys, [open.key, certified]]);
-      this.#ledger.state = { ...this.#ledger.state, jointKeys: all };
+      const thresholdKeys = new Map([...jointKeys, [open.key, certified]]);
+      this.#ledger.state = { ...this.#ledger.state, jointKeys: thresholdKeys };
     }
-    if (wanted.kind === "checkpoint" && this.#isNewer(open.key, wanted.size))
+    if (payload.kind === "checkpoint" && this.#isNewer(open.key, payload.size))
       this.#ledger.writes.set(
         stateKeys.signedCheckpoint(open.key),
-        encodeSignedCheckpoint(wanted, signature),
+        encodeSignedCheckpoint(payload, signature),
       );
-    if (wanted.kind !== "update") return undefined;
-    const { body } = wanted;
-    return { body, signature, signers: [...signers.keys()].map((place) => Author(place - 1)) };
+    if (payload.kind !== "update") return undefined;
+    const { body } = payload;
+    return { body, signature, signers: [...signers.keys()].map((index) => Author(index - 1)) };
   }
 
   #isNewer(key: string, size: number): boolean {
@@ -242,79 +281,94 @@ export class Signings {
     return stored === undefined || decodeSignedCheckpoint(stored).size < size;
   }
 
-  /** Goes on without whoever gave a wrong part. Its signed word is the evidence. */
+  /** Continues without the signers of invalid signature shares. Their signed messages are the evidence. */
   #blame(
     [id, open]: readonly [Digest, OpenSigning],
     signing: Signing,
-    by: { readonly attempt: Attempt; readonly words: Signers["words"]; readonly of: Around },
+    options: {
+      readonly attempt: Attempt;
+      readonly words: Signers["words"];
+      readonly signingKey: SigningKey;
+    },
   ): void {
-    const { attempt, words, of } = by;
-    const liars = new Set(signing.liars);
-    for (const [place, word] of words) {
-      const wrong = wrongPart(attempt, word);
-      if (wrong < 0) continue;
-      liars.add(place);
+    const { attempt, words: responses, signingKey } = options;
+    const faulty = new Set(signing.liars);
+    for (const [index, message] of responses) {
+      const invalidAt = findInvalidShare(attempt, message);
+      if (invalidAt < 0) continue;
+      faulty.add(index);
       this.#ledger.events.push({
         type: "false-part",
-        word,
-        about: encodeWrongPart(attempt, wrong),
+        word: message,
+        about: encodeWrongPart(attempt, invalidAt),
       });
     }
-    assert(liars.size > signing.liars.size, "right parts make a valid signature");
-    const waiting = new Map([...signing.waiting].filter(([place]) => !liars.has(place)));
+    assert(faulty.size > signing.liars.size, "valid signature shares make a valid signature");
+    const waiting = new Map([...signing.waiting].filter(([index]) => !faulty.has(index)));
     const attempts = signing.attempts.filter(({ signers }) =>
-      [...signers.keys()].every((place) => !liars.has(place)),
+      [...signers.keys()].every((index) => !faulty.has(index)),
     );
-    this.#keep(id, open, withAttempt({ ...signing, liars, waiting, attempts }, of.needs));
+    this.#save(
+      id,
+      open,
+      withAttempt({ ...signing, liars: faulty, waiting, attempts }, signingKey.needs),
+    );
   }
 }
 
-/** Whether a request keeps within its bounds. */
-function isFit(
+/** Whether a request is within the size limits and has one commitment for each message. */
+function isWithinLimits(
   messages: readonly Uint8Array[],
   commitments: readonly Uint8Array[],
-  needs: number,
+  threshold: number,
 ): boolean {
   const bytes = messages.reduce((sum, { length }) => sum + length, 0);
-  const isSome = messages.length > 0 && messages.length <= messagesAtOnce(needs);
-  return isSome && bytes <= limits.signedBytesMax && commitments.length === messages.length;
+  const hasValidCount = messages.length > 0 && messages.length <= messagesAtOnce(threshold);
+  return hasValidCount && bytes <= limits.signedBytesMax && commitments.length === messages.length;
 }
 
-/** Number of the first message for which a signer gave a wrong part; −1 if there is none. */
-function wrongPart(attempt: Attempt, { place, says }: SignedJointWord): number {
-  const parts = says.kind === "signs" ? says.parts : [];
-  return parts.findIndex((part, i) => !isRightPart(partOf(attempt, i), place, part));
+/** The index of the first message whose signature share is invalid; −1 if there is none. */
+function findInvalidShare(attempt: Attempt, { place: index, says: body }: SignedJointWord): number {
+  const signatureShares = body.kind === "signs" ? body.parts : [];
+  return signatureShares.findIndex(
+    (signatureShare, i) => !isRightPart(partOf(attempt, i), index, signatureShare),
+  );
 }
 
-/** Most messages in one request, so that no writer computes for longer than some fifty milliseconds without a pause. */
-export function messagesAtOnce(needs: number): number {
-  return Math.min(messagesMax, Math.ceil(64 / needs));
+/**
+ * The maximum number of messages in one request. It keeps a writer from computing for more than about 50 ms at a time.
+ */
+export function messagesAtOnce(threshold: number): number {
+  return Math.min(messagesMax, Math.ceil(64 / threshold));
 }
 
-/** Begins an attempt with the first of those who wait, if they are enough. */
-function withAttempt(signing: Signing, needs: number): Signing {
-  const signers = new Map([...signing.waiting].slice(0, needs));
-  if (signers.size < needs) return signing;
-  const waiting = new Map([...signing.waiting].slice(needs));
+/** Begins an attempt with the first `threshold` waiting writers, if there are that many. */
+function withAttempt(signing: Signing, threshold: number): Signing {
+  const signers = new Map([...signing.waiting].slice(0, threshold));
+  if (signers.size < threshold) return signing;
+  const waiting = new Map([...signing.waiting].slice(threshold));
   const attempts = [...signing.attempts, { signers, words: new Map() }].slice(-attemptsMax);
   return { ...signing, waiting, attempts };
 }
 
-/** An attempt at a request, as its signers name it. */
+/** Builds the attempt of these signers for a request. */
 export function attemptOf(
-  wanted: Wanted,
+  payload: Wanted,
   signers: Attempt["signers"],
-  { key, coefficients }: Pick<Around, "key" | "coefficients">,
+  { key, coefficients }: Pick<SigningKey, "key" | "coefficients">,
 ): Attempt {
   const publicKey = fromHex(defined(key.publicKey, "a key that signs"));
-  return { publicKey, messages: messagesOf(wanted), signers, coefficients };
+  return { publicKey, messages: messagesOf(payload), signers, coefficients };
 }
 
-function joined(attempt: Attempt, words: Signers["words"]): readonly Uint8Array[] {
+function aggregateSignatures(attempt: Attempt, responses: Signers["words"]): readonly Uint8Array[] {
   return signaturesIn(attempt).map((signature, i) =>
     signature.join(
-      [...words.values()].map(({ says }) =>
-        defined(says.kind === "signs" ? says.parts[i] : undefined, "a part for each message"),
+      [...responses.values()].map(({ says: body }) =>
+        defined(
+          body.kind === "signs" ? body.parts[i] : undefined,
+          "a signature share for each message",
+        ),
       ),
     ),
   );

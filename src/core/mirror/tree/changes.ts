@@ -50,7 +50,7 @@ function expectValue(expect: Change["expect"]): Value {
   return expect === "absent" ? new Uint8Array(0) : fromHex(expect);
 }
 
-function expectOf(value: Uint8Array | null, what: string): Change["expect"] {
+function decodeExpect(value: Uint8Array | null, what: string): Change["expect"] {
   if (value === null) return "anything";
   if (value.length === 0) return "absent";
   require(value.length === 32, `${what} is a fingerprint`);
@@ -87,12 +87,12 @@ const changeShape: Shape<Change> = (value, what) => {
   return {
     path: text(limits.pathBytesMax)(path, `${what}.path`),
     leaf: optional(leafShape)(leaf, `${what}.leaf`) ?? undefined,
-    expect: expectOf(optional(bytes(32))(expect, `${what}.expect`), `${what}.expect`),
+    expect: decodeExpect(optional(bytes(32))(expect, `${what}.expect`), `${what}.expect`),
   };
 };
 
 /**
- * Reads a change list of any origin, with the same answer on every host. Faults: MALFORMED_*, BAD_TREE, BAD_PATH,
+ * Decodes an untrusted change list, with the same result on every host. Faults: MALFORMED_*, BAD_TREE, BAD_PATH,
  * BAD_ORDER, TOO_DENSE, WRONG_SIZE.
  */
 export function decodeChanges(encoded: Uint8Array): Result<ChangeList> {
@@ -101,7 +101,7 @@ export function decodeChanges(encoded: Uint8Array): Result<ChangeList> {
 
 assert(
   limits.changesMax * limits.bytesPerChangeMin <= limits.changeListBytesMax,
-  "the longest list has room for the most changes",
+  "the maximum number of changes fits into the longest list",
 );
 
 const changesPerStep = 64;
@@ -111,8 +111,8 @@ const readWork = 2;
 const itemsPerChange = 32;
 
 /**
- * The blobs of decoded lists. Reading collects them anyway, in steps. Bound: weak: the blobs of a decoded change list,
- * as long as it is in use.
+ * Caches the blobs of each decoded change list, which decoding collects anyway. Bound: weak, so an entry is collected
+ * with its list.
  */
 const blobsRead = new WeakMap<ChangeList, ReadonlyMap<Digest, number>>();
 
@@ -131,7 +131,7 @@ export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> 
     if (!change.ok) return change;
     if (density.isTooDeep(change.value.path)) return density.fault;
     if (hasOtherSize(change.value, sizes))
-      return fail("WRONG_SIZE", "the list gives one content two sizes");
+      return fail("WRONG_SIZE", "the change list gives two different sizes for the same content");
     changes.push(change.value);
     if (i % changesPerStep === 0) yield readWork * changesPerStep;
   }
@@ -171,7 +171,7 @@ function readHead(
   if (count.value > limits.changesMax)
     return fail("MALFORMED_SHAPE", `more than ${limits.changesMax} changes`);
   if (!isTreeName(head.value.tree))
-    return fail("BAD_TREE", `${JSON.stringify(head.value.tree)} is not a tree's name`);
+    return fail("BAD_TREE", `${JSON.stringify(head.value.tree)} is not a valid tree name`);
   if (count.value === 0) return fail("BAD_ORDER", "the change list is empty");
   return ok({ ...head.value, count: count.value });
 }
@@ -184,8 +184,8 @@ const headShape: Shape<{ readonly tree: string; readonly baseHeight: number }> =
   };
 };
 
-/** The next change; its path stands behind `before`. */
-function readChange(pieces: Pieces, before: string | undefined): Result<Change> {
+/** Reads the next change. Its path must sort after `previousPath`. */
+function readChange(pieces: Pieces, previousPath: string | undefined): Result<Change> {
   const value = pieces.value();
   if (!value.ok) return value;
   const change = readValue(value.value, changeShape, "change");
@@ -193,40 +193,42 @@ function readChange(pieces: Pieces, before: string | undefined): Result<Change> 
   const { path } = change.value;
   const names = parsePath(path);
   if (!names.ok) return names;
-  if (before !== undefined && compareText(before, path) >= 0)
+  if (previousPath !== undefined && compareText(previousPath, path) >= 0)
     return fail("BAD_ORDER", "paths must be in ascending order, each once");
   return change;
 }
 
 /** Changes and directories that any list may have, however short it is. */
-const freeOf = { changes: 64, directories: 256 };
+const allowance = { changes: 64, directories: 256 };
 const slash = 0x2f;
 
 /**
- * Bounds the work that a list causes on every host. It grows with the changes and with the directories on the way to
- * their paths, since each is written anew. The length of the list bounds both, so that no list costs many times as much
- * as another one of its length.
+ * Bounds the work that a list causes on every host. The work grows with the number of changes and of their parent
+ * directories, because each of those is rewritten. The list's length bounds both, so no list costs many times as much
+ * as another of the same length.
  */
 class Density {
   readonly #listBytes: number;
   #directories = 0;
-  #before = "";
+  #previousPath = "";
 
   constructor(listBytes: number) {
     this.#listBytes = listBytes;
   }
 
   isTooMany(changes: number): boolean {
-    return changes > freeOf.changes + this.#listBytes / limits.bytesPerChangeMin;
+    return changes > allowance.changes + this.#listBytes / limits.bytesPerChangeMin;
   }
 
-  /** Counts the new directories on the way to a path. Paths are in order, so those below one directory are adjacent. */
+  /** Counts the new parent directories of a path. Paths are sorted, so those below one directory are adjacent. */
   isTooDeep(path: string): boolean {
-    assert(this.#before < path, "the paths of a list rise");
-    for (let at = sharedPrefix(this.#before, path); at < path.length; at++)
-      if (path.charCodeAt(at) === slash) this.#directories++;
-    this.#before = path;
-    return this.#directories > freeOf.directories + this.#listBytes / limits.bytesPerDirectoryMin;
+    assert(this.#previousPath < path, "the paths of a list are in ascending order");
+    for (let offset = sharedPrefix(this.#previousPath, path); offset < path.length; offset++)
+      if (path.charCodeAt(offset) === slash) this.#directories++;
+    this.#previousPath = path;
+    return (
+      this.#directories > allowance.directories + this.#listBytes / limits.bytesPerDirectoryMin
+    );
   }
 
   get fault(): Result<never> {
@@ -251,8 +253,8 @@ export function changesDigest(encoded: Uint8Array): Digest {
 
 /** The blobs that a change list names, each once, with their sizes in bytes. */
 export function blobsOf(changes: ChangeList): ReadonlyMap<Digest, number> {
-  const known = blobsRead.get(changes);
-  if (known !== undefined) return known;
+  const cached = blobsRead.get(changes);
+  if (cached !== undefined) return cached;
   const blobs = new Map<Digest, number>();
   for (const { leaf } of changes.changes) {
     if (leaf?.kind !== "file") continue;

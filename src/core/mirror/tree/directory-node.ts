@@ -27,7 +27,7 @@ import { type Entry, entryShape, type NamedEntry } from "./entry.ts";
  * small nodes.
  */
 export const bucketEntriesMax: number = limits.nodeEntriesMax;
-/** Most inner nodes above an entry: one for each hex digit of the hash. */
+/** The maximum number of inner nodes above an entry: one for each hex digit of the hash. */
 export const depthMax = 64;
 /** The longest node, in bytes: a full one in which every entry is a link with the longest name and target. */
 export const nodeBytesMax: number =
@@ -73,7 +73,7 @@ export function nodeDigest(node: Uint8Array): Digest {
   return taggedDigest("node", node);
 }
 
-/** Decodes node bytes of any origin. Faults: MALFORMED_*. */
+/** Decodes an untrusted node. Faults: MALFORMED_*. */
 export function readNode(bytes: Uint8Array): Result<DirectoryNode> {
   const decoded = decodeWithMarks(bytes);
   return decoded.ok ? readValue(decoded.value, nodeShape, "node") : decoded;
@@ -103,7 +103,10 @@ export function nibble(hash: Digest, depth: number): number {
   return Number.parseInt(defined(hash[depth], "a nibble of the hash"), 16);
 }
 
-/** Looks up names in directories. A verifier needs no more, so pages do not load the code that edits them. */
+/**
+ * Looks up names in directories. A verifier needs nothing more, so web pages do not load the code that edits
+ * directories.
+ */
 export interface Directories {
   /** The entry with this name, or `undefined`. Throws {@link MissingNodeError}. */
   get(root: Digest | undefined, name: string): Entry | undefined;
@@ -124,14 +127,14 @@ export function entryNamed(
   name: string,
 ): Entry | undefined {
   const hash = sha256Text(name);
-  let at = root;
-  for (let depth = 0; at !== undefined; depth++) {
-    const node = load(at, source);
+  let nodeRoot = root;
+  for (let depth = 0; nodeRoot !== undefined; depth++) {
+    const node = load(nodeRoot, source);
     if (node.kind === "bucket") return node.entries.find((entry) => entry.name === name)?.entry;
     // No host writes such a trie, but a proof can hold one that was signed with the keys of an old epoch.
     if (depth === depthMax)
-      throw new CodedError("MALFORMED_SHAPE", `directory node ${at} is nested too deeply`);
-    at = node.children[nibble(hash, depth)]?.root;
+      throw new CodedError("MALFORMED_SHAPE", `directory node ${nodeRoot} is nested too deeply`);
+    nodeRoot = node.children[nibble(hash, depth)]?.root;
   }
   return undefined;
 }

@@ -27,24 +27,27 @@ import { type Entry, entryValue, type NamedEntry } from "./entry.ts";
 /** Work of reading or writing a node, in the unit of {@link Steps}. */
 const nodeWork = 3;
 const namesPerStep = 256;
-/** Decoded nodes that {@link DirectoryStore.remembering} keeps: those of a directory with some thousand entries. */
-const rememberedMax = 512;
+/**
+ * The number of decoded nodes that {@link DirectoryStore.remembering} keeps: enough for a directory of a few thousand
+ * entries.
+ */
+const cachedNodesMax = 512;
 
-/** Stores a node that an update made. */
+/** Stores a node that an update created. */
 export type NodeWriter = (root: Digest, node: Uint8Array) => void;
 
-interface Named {
+interface HashedName {
   readonly name: string;
   readonly hash: Digest;
 }
 
-interface Edit extends Named {
+interface Edit extends HashedName {
   /** `undefined` removes the name. */
   readonly entry: Entry | undefined;
 }
 
-/** An entry that stays. Its name is hashed only if its bucket is split. */
-type Kept = NamedEntry & Partial<Named>;
+/** An entry that remains after an edit. Its name is hashed only if its bucket is split. */
+type RemainingEntry = NamedEntry & Partial<HashedName>;
 
 /** Reads and edits directories, on top of any store of nodes. */
 export class DirectoryStore implements Directories {
@@ -56,12 +59,15 @@ export class DirectoryStore implements Directories {
     this.#write = write;
   }
 
-  /** The same store, for one update: it looks up names and then edits them, and decodes each node only once. */
+  /**
+   * Returns the same store with a cache. An update looks up names and then edits them, and so decodes each node only
+   * once.
+   */
   remembering(): DirectoryStore {
-    const known = new BoundedMap<Digest, DirectoryNode>(rememberedMax, "all");
+    const cache = new BoundedMap<Digest, DirectoryNode>(cachedNodesMax, "all");
     const read: NodeSource = (root) => {
-      const node = known.get(root) ?? load(root, this.#read);
-      known.set(root, node);
+      const node = cache.get(root) ?? load(root, this.#read);
+      cache.set(root, node);
       return node;
     };
     return new DirectoryStore(read, this.#write);
@@ -71,11 +77,11 @@ export class DirectoryStore implements Directories {
     return entryNamed(this.#read, root, name);
   }
 
-  /** The entries with these names, as far as they exist. One walk finds them all and reads each node once. */
+  /** Returns the existing entries with these names. One traversal finds them all and reads each node once. */
   *getMany(root: Digest | undefined, names: Iterable<string>): Steps<ReadonlyMap<string, Entry>> {
     const found = new Map<string, Entry>();
     if (root === undefined) return found;
-    const wanted: Named[] = [];
+    const wanted: HashedName[] = [];
     for (const name of names) {
       wanted.push({ name, hash: sha256Text(name) });
       if (wanted.length % namesPerStep === 0) yield namesPerStep;
@@ -87,7 +93,7 @@ export class DirectoryStore implements Directories {
 
   *#find(
     root: Digest,
-    { wanted, depth }: { readonly wanted: readonly Named[]; readonly depth: number },
+    { wanted, depth }: { readonly wanted: readonly HashedName[]; readonly depth: number },
     found: Map<string, Entry>,
   ): Steps<void> {
     assert(wanted.length > 0, "a node is read for some name");
@@ -143,9 +149,9 @@ export class DirectoryStore implements Directories {
     }
     if (list.length === 0)
       return root === undefined ? undefined : { root, count: this.count(root) };
-    const made = yield* this.#update(root, list, 0);
-    assert(made === undefined || made.count > 0, "an empty directory has no node");
-    return made;
+    const subtree = yield* this.#update(root, list, 0);
+    assert(subtree === undefined || subtree.count > 0, "an empty directory has no node");
+    return subtree;
   }
 
   /** Number of entries of a directory. Reads only its top node. */
@@ -155,7 +161,10 @@ export class DirectoryStore implements Directories {
     return node.children.reduce((sum, child) => sum + (child?.count ?? 0), 0);
   }
 
-  /** The entry at an index of a fixed order, 0 … {@link count} − 1, to draw one at random; `undefined` beyond. */
+  /**
+   * The entry at an index from 0 to {@link count} − 1 in a fixed order, for random sampling; `undefined` beyond the
+   * end.
+   */
   nth(root: Digest, index: number): NamedEntry | undefined {
     assert(Number.isInteger(index) && index >= 0, "an index is a natural number");
     const node = load(root, this.#read);
@@ -198,12 +207,14 @@ export class DirectoryStore implements Directories {
   ): Steps<Child | undefined> {
     const untouched = new Map(entries.map(({ name, entry }) => [name, entry]));
     for (const { name } of edits) untouched.delete(name);
-    const kept: Kept[] = edits.filter((edit): edit is Edit & Kept => edit.entry !== undefined);
-    for (const [name, entry] of untouched) kept.push({ name, entry });
-    return yield* this.#build(kept, depth);
+    const remaining: RemainingEntry[] = edits.filter(
+      (edit): edit is Edit & RemainingEntry => edit.entry !== undefined,
+    );
+    for (const [name, entry] of untouched) remaining.push({ name, entry });
+    return yield* this.#build(remaining, depth);
   }
 
-  *#build(edits: readonly Kept[], depth: number): Steps<Child | undefined> {
+  *#build(edits: readonly RemainingEntry[], depth: number): Steps<Child | undefined> {
     if (edits.length === 0) return undefined;
     if (edits.length <= bucketEntriesMax) {
       yield nodeWork + edits.length;
@@ -214,9 +225,9 @@ export class DirectoryStore implements Directories {
     for (let i = 0; i < 16; i++)
       children.push((yield* this.#build(groups.get(i) ?? [], depth + 1)) ?? null);
     yield nodeWork;
-    const made = this.#inner(children);
-    assert(made?.count === edits.length, "a directory holds every entry once");
-    return made;
+    const subtree = this.#inner(children);
+    assert(subtree?.count === edits.length, "a directory holds every entry once");
+    return subtree;
   }
 
   #bucket(entries: readonly NamedEntry[]): Child {
@@ -225,7 +236,7 @@ export class DirectoryStore implements Directories {
       "a bucket is neither empty nor too full",
     );
     const sorted = entries.toSorted((a, b) => compareText(a.name, b.name));
-    const areDistinct = sorted.every((one, i) => i === 0 || sorted[i - 1]?.name !== one.name);
+    const areDistinct = sorted.every((entry, i) => i === 0 || sorted[i - 1]?.name !== entry.name);
     assert(areDistinct, "a bucket has each name once");
     return { root: this.#put([0, sorted.map(entryValue)]), count: entries.length };
   }
@@ -250,14 +261,14 @@ export class DirectoryStore implements Directories {
 
   #put(value: Value): Digest {
     const bytes = encode(value);
-    assert(bytes.length <= nodeBytesMax, "a proof has room for every node");
+    assert(bytes.length <= nodeBytesMax, "every node fits into a proof");
     const root = nodeDigest(bytes);
     this.#write(root, bytes);
     return root;
   }
 }
 
-function groupByNibble<T extends Named | Kept>(
+function groupByNibble<T extends HashedName | RemainingEntry>(
   items: readonly T[],
   depth: number,
 ): Map<number, T[]> {

@@ -30,7 +30,8 @@ export type Leaf =
   | { readonly kind: "link"; readonly target: string };
 
 /**
- * An entry of a directory. Of a subdirectory, `root` names the top node and `count` is the number of direct entries.
+ * An entry of a directory. For a subdirectory, `root` is the digest of its top node, and `count` its number of direct
+ * entries.
  */
 export type Entry =
   | Leaf
@@ -90,24 +91,25 @@ export function entryValue({ name, entry }: NamedEntry): Value {
 
 export const entryShape: Shape<NamedEntry> = (value, what) => {
   const [name, body] = fields(2)(value, what);
-  const known = text(limits.nameBytesMax)(name, `${what}.name`);
-  require(nameFault(known) === undefined, `${what}.name is a name`);
-  if (!Array.isArray(body) || body[0] !== 2) return { name: known, entry: leafShape(body, what) };
+  const entryName = text(limits.nameBytesMax)(name, `${what}.name`);
+  require(nameFault(entryName) === undefined, `${what}.name is a name`);
+  if (!Array.isArray(body) || body[0] !== 2)
+    return { name: entryName, entry: leafShape(body, what) };
   const [, root, count] = fields(3)(body, what);
   const entry: Entry = {
     kind: "directory",
     root: digest(root, `${what}.root`),
     count: natural()(count, `${what}.count`),
   };
-  return { name: known, entry };
+  return { name: entryName, entry };
 };
 
-/** Digest of a leaf: a change names by it what its publisher saw at the path. */
+/** The digest of a leaf. A change uses it to state what its publisher saw at the path. */
 export function fingerprint(leaf: Leaf): Digest {
   return taggedDigest("leaf", encode(leafValue(leaf)));
 }
 
-/** Whether two leaves are the same file or link, whatever they say of its chunks. */
+/** Whether two leaves are the same file or link, ignoring their chunk digests. */
 export function sameLeaf(a: Leaf, b: Leaf): boolean {
   if (a.kind === "file" && b.kind === "file") {
     return a.digest === b.digest && a.size === b.size && a.executable === b.executable;

@@ -1,36 +1,40 @@
 import { partsOf, treeCovers } from "../update/policy.ts";
 
-/** How much is held of a path and everything below it. */
+/** How much of a path and everything below it is mirrored. */
 export type Part = "all" | "part" | "none";
 
-/** The content that a mirror holds: everything, or some trees and some paths in trees. */
+/** The content that a mirror stores: everything, or selected trees and paths. */
 export class Holding {
   readonly patterns: readonly string[];
-  readonly #parts: readonly { readonly tree: string; readonly path: string | undefined }[];
+  readonly #parsed: readonly { readonly tree: string; readonly path: string | undefined }[];
 
-  /** `patterns`: names of trees, prefixes that end in `*`, or `TREE/PATH`. Without any, everything is held. */
+  /** `patterns` are tree names, prefixes that end in `*`, or `TREE/PATH`. Without any, everything is mirrored. */
   constructor(patterns: readonly string[] = []) {
     this.patterns = patterns;
-    this.#parts = patterns.map(partsOf);
+    this.#parsed = patterns.map(partsOf);
   }
 
   get isAll(): boolean {
     return this.patterns.length === 0;
   }
 
-  /** How much is held of a path of a tree and everything below it. The empty path is the whole tree. */
+  /** How much of a path of a tree, and everything below it, is mirrored. The empty path is the whole tree. */
   at(tree: string, path: string): Part {
     if (this.isAll) return "all";
-    const found = this.#parts.flatMap((one) => {
-      if (!treeCovers(one.tree, tree)) return [];
-      if (one.path === undefined || path === one.path || path.startsWith(`${one.path}/`))
+    const matches = this.#parsed.flatMap((pattern) => {
+      if (!treeCovers(pattern.tree, tree)) return [];
+      if (
+        pattern.path === undefined ||
+        path === pattern.path ||
+        path.startsWith(`${pattern.path}/`)
+      )
         return "all";
-      return path === "" || one.path.startsWith(`${path}/`) ? "part" : [];
+      return path === "" || pattern.path.startsWith(`${path}/`) ? "part" : [];
     });
-    return found.includes("all") ? "all" : (found[0] ?? "none");
+    return matches.includes("all") ? "all" : (matches[0] ?? "none");
   }
 
-  /** True if the file at a path of a tree is held. */
+  /** Whether the file at a path of a tree is mirrored. */
   has(tree: string, path: string): boolean {
     return this.at(tree, path) === "all";
   }

@@ -5,7 +5,7 @@ import type { ChangeList } from "./changes.ts";
 
 /**
  * Records when each path of a published list changed. HTTP dates have a resolution of one second, so two changes of a
- * path never get the same second: a client that asks "modified since?" misses none.
+ * path never get the same second. A client that sends `If-Modified-Since` then misses none.
  */
 export function* recordingHistory(
   { tree, changes }: ChangeList,
@@ -30,7 +30,7 @@ export function* recordingHistory(
     const atMs = Math.max(tsMs, floorMs);
     assert(
       latest === undefined || readBigEndian(latest) < atMs,
-      "the changes of a path rise in time",
+      "each change of a path is later than the previous one",
     );
     // Nearly all paths of a list change at the same time, so they share one stamp.
     if (readBigEndian(stamp) !== atMs) stamp = bigEndian(atMs, 6);

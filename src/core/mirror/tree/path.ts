@@ -13,17 +13,17 @@ export function isTreeName(name: string): boolean {
   return name.length <= limits.treeNameBytesMax && treeName.test(name);
 }
 
-/** Whether a tree may have this name that has no sealed content. */
+/** Whether a name is valid for a tree that is not sealed. */
 export function isPlainTreeName(name: string): boolean {
   return isTreeName(name) && !name.includes("~");
 }
 
-/** The name of a tree with sealed content for `tree`. `random` are four bytes in hexadecimal. */
+/** The name of the sealed tree that holds embargoed content for `tree`. `random` is four bytes in hexadecimal. */
 export function sealedTreeName(tree: string, random: string): string {
   return `${tree}~${random}`;
 }
 
-/** The tree for which a sealed tree has content; any other tree itself. */
+/** The name of the tree that a sealed tree targets. Any other name is returned unchanged. */
 export function unsealedTreeName(tree: string): string {
   const end = tree.indexOf("~");
   return end < 0 ? tree : tree.slice(0, end);
@@ -77,7 +77,7 @@ function fold(path: string): string {
 
 /**
  * Groups of paths that would overwrite one another on a file system that folds case or normalises Unicode. Each group
- * holds two or more paths, or directories on the way to them, that differ only in that.
+ * holds two or more paths, or parent directories of paths, that differ only in that respect.
  */
 export function exportCollisions(paths: Iterable<string>): readonly (readonly string[])[] {
   const groups = new Map<string, Set<string>>();

@@ -20,7 +20,7 @@ export interface Descent {
   readonly depth: number;
 }
 
-/** Follows a path to its end, or to the first name on it that is no directory. Reads each directory once. */
+/** Follows a path to its end, or to its first component that is not a directory. Reads each directory once. */
 export function descend(
   store: Directories,
   root: Digest | undefined,
@@ -77,12 +77,12 @@ export function* differences(
   const before = new Map(store.list(roots.before).map(({ name, entry }) => [name, entry]));
   const after = new Map(store.list(roots.after).map(({ name, entry }) => [name, entry]));
   for (const name of [...new Set([...before.keys(), ...after.keys()])].sort(compareText)) {
-    const [old, now] = [before.get(name), after.get(name)];
-    const leaves = { before: leafOf(old), after: leafOf(now) };
+    const [old, current] = [before.get(name), after.get(name)];
+    const leaves = { before: leafOf(old), after: leafOf(current) };
     if (!sameOrBothAbsent(leaves.before, leaves.after)) yield { path: prefix + name, ...leaves };
     yield* differences(
       store,
-      { before: rootOfEntry(old), after: rootOfEntry(now) },
+      { before: rootOfEntry(old), after: rootOfEntry(current) },
       `${prefix}${name}/`,
     );
   }
@@ -115,9 +115,8 @@ function namedConflicts(paths: readonly string[]): readonly string[] {
 
 /**
  * Applies all changes or none. A change conflicts if its path does not hold what the publisher saw there, unless it
- * already holds what the change wants. It also conflicts if a file would take the place of a directory that is still
- * needed. All changes of a list take effect together: to delete a file makes room for a directory, and to delete all
- * entries of a directory makes room for a file.
+ * already holds the new value. It also conflicts if a file would replace a directory that is still needed. All changes
+ * of a list take effect together: a deleted file can be replaced by a directory, and an emptied directory by a file.
  */
 export function applyChanges(
   store: DirectoryStore,
@@ -133,16 +132,16 @@ export function* applyingChanges(
   root: Digest | undefined,
   changes: readonly Change[],
 ): Steps<Applied> {
-  const work = new Application(store.remembering());
+  const applier = new ChangeApplier(store.remembering());
   const steps: Step[] = [];
   for (const change of changes) {
     yield stepWork;
     steps.push({ change, names: change.path.split("/") });
   }
-  const child = yield* work.directory(root, steps, 0);
-  assert(work.conflicts.length <= changes.length, "a change conflicts at most once");
-  if (work.conflicts.length > 0) {
-    const paths = namedConflicts(work.conflicts);
+  const child = yield* applier.directory(root, steps, 0);
+  assert(applier.conflicts.length <= changes.length, "a change conflicts at most once");
+  if (applier.conflicts.length > 0) {
+    const paths = namedConflicts(applier.conflicts);
     assert(paths.length > 0, "a conflict names a path");
     return { kind: "conflict", paths };
   }
@@ -157,8 +156,8 @@ interface Step {
   readonly names: readonly string[];
 }
 
-class Application {
-  /** Bound: one call: at most one per change of one list (`changesMax`). */
+class ChangeApplier {
+  /** Bound: at most one entry per change of one list (`changesMax`). */
   readonly conflicts: string[] = [];
   readonly #store: DirectoryStore;
 
@@ -186,16 +185,16 @@ class Application {
     }
     const edits = new Map<string, Entry | undefined>();
     yield groups.size;
-    const present = yield* this.#store.getMany(root, groups.keys());
+    const existing = yield* this.#store.getMany(root, groups.keys());
     for (const [name, group] of groups) {
-      const old = present.get(name);
-      const now = yield* this.#entry(old, group, depth);
-      if (old !== undefined || now !== undefined) edits.set(name, now);
+      const old = existing.get(name);
+      const updated = yield* this.#entry(old, group, depth);
+      if (old !== undefined || updated !== undefined) edits.set(name, updated);
     }
     return yield* this.#store.editing(root, edits);
   }
 
-  /** The entry of a name after the change of that very path (`direct`) and those below it (`nested`). */
+  /** The entry of a name after the change of that exact path (`direct`) and the changes below it (`nested`). */
   *#entry(
     old: Entry | undefined,
     { direct, nested }: { readonly direct: Change | undefined; readonly nested: readonly Step[] },
@@ -233,8 +232,8 @@ class Application {
 }
 
 /** Optimistic concurrency control per path: it still holds what the publisher saw, or already what the change wants. */
-function meetsExpectation(seen: Leaf | undefined, change: Change): boolean {
-  if (change.expect === "anything" || sameOrBothAbsent(seen, change.leaf)) return true;
-  if (change.expect === "absent") return seen === undefined;
-  return seen !== undefined && fingerprint(seen) === change.expect;
+function meetsExpectation(current: Leaf | undefined, change: Change): boolean {
+  if (change.expect === "anything" || sameOrBothAbsent(current, change.leaf)) return true;
+  if (change.expect === "absent") return current === undefined;
+  return current !== undefined && fingerprint(current) === change.expect;
 }

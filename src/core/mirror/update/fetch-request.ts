@@ -22,8 +22,9 @@ import {
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../../crypto/index.ts";
 
 /**
- * A publisher's word that a writer has a blob of an update whose upload goes on. It does not name the update: with its id,
- * a cheater among the other writers could disturb the upload, and with its record have it ordered as its own.
+ * A publisher's signed statement that a writer has a blob of an update that is still being uploaded. It does not name
+ * the update. A Byzantine writer could use the update's id to disturb the upload, or its record to order the update as
+ * its own.
  */
 export interface EarlyFetchRequest {
   readonly group: Digest;
@@ -49,12 +50,12 @@ function requestValue({
   return [fromHex(group), fromHex(publisher), tree, atMs, fromHex(blob), size, from];
 }
 
-const signedOf = (request: EarlyFetchRequest): Uint8Array =>
+const signedBytes = (request: EarlyFetchRequest): Uint8Array =>
   signingBytes("fetch-request", taggedDigest("fetch-request", encode(requestValue(request))));
 
 /** Encodes a fetch request with the signature of its publisher. */
 export function signFetchRequest(request: EarlyFetchRequest, signer: Signer): Uint8Array {
-  return encode([requestValue(request), signer.sign(signedOf(request))]);
+  return encode([requestValue(request), signer.sign(signedBytes(request))]);
 }
 
 const signedShape: Shape<EarlyFetchRequest & { readonly signature: Uint8Array }> = (
@@ -75,12 +76,15 @@ const signedShape: Shape<EarlyFetchRequest & { readonly signature: Uint8Array }>
   };
 };
 
-/** Reads and verifies a fetch request by any key; the policy says whose counts. Faults: MALFORMED_*, BAD_SIGNATURE. */
+/**
+ * Reads and verifies a fetch request by any key. The caller checks the key against the policy. Faults: MALFORMED_*,
+ * BAD_SIGNATURE.
+ */
 export function readFetchRequest(wire: Uint8Array, verifier: Verifier): Result<EarlyFetchRequest> {
-  const said = read(wire, signedShape, "request");
-  if (!said.ok) return said;
-  const { signature, ...request } = said.value;
-  return verifier.verify(request.publisher, signedOf(request), signature)
+  const decoded = read(wire, signedShape, "request");
+  if (!decoded.ok) return decoded;
+  const { signature, ...request } = decoded.value;
+  return verifier.verify(request.publisher, signedBytes(request), signature)
     ? ok(request)
     : fail("BAD_SIGNATURE", "the request is not signed by its publisher");
 }

@@ -131,10 +131,10 @@ export class PendingUpdates {
   *accept(update: SignedUpdate, author: Author, exempt: ReadonlySet<Digest>): Executing<void> {
     const { publisher } = update.record;
     const counted = [...this.#updates.values()].filter(({ id }) => !exempt.has(id));
-    const room = roomFor(publisher, counted);
-    if (!room.isThere) return this.finish(update, "busy");
+    const admission = roomFor(publisher, counted);
+    if (!admission.isAdmitted) return this.finish(update, "busy");
     if (!this.#consumeQuota(update.record)) return this.finish(update, "over-quota");
-    const evicted = room.leaves;
+    const { evicted } = admission;
     if (evicted !== undefined)
       yield* this.runUnit(evicted, () => this.finish(this.decode(evicted), "busy"));
     this.add(update, { heldBy: [], approvedBy: [publisher] });

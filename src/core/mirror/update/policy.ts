@@ -58,44 +58,45 @@ interface Approval {
 
 /** Rights that administrators give to publishers. An empty list of trees revokes all rights. */
 export interface Grant extends Omit<Publisher, "key" | "approval"> {
-  /** Each of them may publish. If `needs` is above 1, so many of them must sign each update. */
+  /** Each of them may publish. If `needs` is above 1, that many of them must sign each update. */
   readonly publishers: readonly PublicKey[];
   readonly needs: number;
 }
 
 /**
- * Publishers by key, for each list of them: a policy may have thousands. Bound: weak: publishers by key, as long as the
- * policy is in use.
+ * Indexes the publishers by key, because a policy may have thousands. Bound: weak, so an index is collected with its
+ * policy.
  */
 const indexes = new WeakMap<readonly Publisher[], ReadonlyMap<PublicKey, Publisher>>();
 
-function publisherOf({ publishers }: Policy, key: PublicKey): Publisher | undefined {
-  const known = indexes.get(publishers) ?? new Map(publishers.map((one) => [one.key, one]));
-  assert(known.size === publishers.length, "publishers have distinct keys");
-  indexes.set(publishers, known);
-  return known.get(key);
+function findPublisher({ publishers }: Policy, key: PublicKey): Publisher | undefined {
+  const index =
+    indexes.get(publishers) ?? new Map(publishers.map((publisher) => [publisher.key, publisher]));
+  assert(index.size === publishers.length, "publishers have distinct keys");
+  indexes.set(publishers, index);
+  return index.get(key);
 }
 
 /** The publisher with a key, if its rights have not ended at an order time. */
-function publisherAt(policy: Policy, key: PublicKey, tsMs: number): Publisher | undefined {
-  const publisher = publisherOf(policy, key);
+function findActivePublisher(policy: Policy, key: PublicKey, tsMs: number): Publisher | undefined {
+  const publisher = findPublisher(policy, key);
   return tsMs < (publisher?.untilMs ?? Number.POSITIVE_INFINITY) ? publisher : undefined;
 }
 
 /** Number of updates of a publisher that are accepted in an hour. */
 export function quotaOf(policy: Policy, key: PublicKey): number {
-  return publisherOf(policy, key)?.perHour ?? limits.updatesPerHour;
+  return findPublisher(policy, key)?.perHour ?? limits.updatesPerHour;
 }
 
 /**
- * Makes room for one more publisher in a map of counts by dropping those without any rights left. Over time there can
- * be more publishers than a policy holds at once, and the map is stored in the state, whose decoder bounds its size.
+ * If a map of quota counts is full, drops the publishers that are no longer in the policy. Over time there can be more
+ * publishers than a policy holds at once, and the map is stored in the state, whose decoder bounds its size.
  */
 export function makeRoomFor(counted: Map<PublicKey, number>, { publishers }: Policy): void {
   if (counted.size < limits.publishersMax) return;
   const known = new Set(publishers.map(({ key }) => key));
   for (const key of counted.keys()) if (!known.has(key)) counted.delete(key);
-  assert(counted.size < limits.publishersMax, "there is room for every publisher of the policy");
+  assert(counted.size < limits.publishersMax, "every publisher of the policy fits");
 }
 
 const importOnly = "import:";
@@ -132,7 +133,7 @@ function covers(pattern: string, name: string): boolean {
   return pattern.endsWith("*") ? name.startsWith(pattern.slice(0, -1)) : pattern === name;
 }
 
-/** Whether a pattern covers a tree. Whatever covers a tree covers sealed content for it. */
+/** Whether a pattern covers a tree. A pattern that covers a tree also covers its sealed trees. */
 export function treeCovers(pattern: string, tree: string): boolean {
   return covers(pattern, tree) || covers(pattern, unsealedTreeName(tree));
 }
@@ -143,59 +144,66 @@ export function mayRegister(
   { publisher, name }: { readonly publisher: PublicKey; readonly name: string },
   tsMs: number,
 ): boolean {
-  const patterns = publisherAt(policy, publisher, tsMs)?.trees ?? [];
+  const patterns = findActivePublisher(policy, publisher, tsMs)?.trees ?? [];
   const isCovering = (pattern: string): boolean =>
     pattern.startsWith(registers) && covers(pattern.slice(registers.length), name);
   return isRegisterName(name) && patterns.some(isCovering);
 }
 
-type Wish = Pick<UpdateRecord, "publisher" | "tree" | "source">;
+type WriteRequest = Pick<UpdateRecord, "publisher" | "tree" | "source">;
 
 /** Paths of a record's tree that its publisher may write, given the record's source; `undefined` is the whole tree. */
-function granted(
+function permittedPaths(
   policy: Policy,
-  { publisher, tree, source }: Wish,
+  { publisher, tree, source }: WriteRequest,
   tsMs: number,
 ): readonly (string | undefined)[] {
-  const trees = publisherAt(policy, publisher, tsMs)?.trees ?? [];
-  // With a joint key, the writers publish what they signed.
+  const trees = findActivePublisher(policy, publisher, tsMs)?.trees ?? [];
+  // A threshold key publishes the signatures for any tree that one of its rules names.
   if (trees.some((pattern) => readRule(pattern)?.tree === tree)) return [undefined];
   return (
     trees
       .filter((pattern) => source !== undefined || !pattern.startsWith(importOnly))
       .map(partsOf)
       .filter((parts) => treeCovers(parts.tree, tree))
-      // A sealed tree has no parts: only who may write all of a tree may seal content for it.
+      // Only a publisher that may write the whole tree may seal content for it.
       .filter(({ path }) => path === undefined || unsealedTreeName(tree) === tree)
       .map(({ path }) => path)
   );
 }
 
 /** Whether the publisher of a record may write its tree, or a part of it, at an order time. */
-export function mayWrite(policy: Policy, record: Wish, tsMs: number): boolean {
-  return granted(policy, record, tsMs).length > 0;
+export function mayWrite(policy: Policy, record: WriteRequest, tsMs: number): boolean {
+  return permittedPaths(policy, record, tsMs).length > 0;
 }
 
 /** The first of `paths` that the publisher of a record may not write; `undefined` if it may write all. */
 export function forbiddenPath(
   policy: Policy,
-  record: Wish,
+  record: WriteRequest,
   { tsMs, paths }: { readonly tsMs: number; readonly paths: Iterable<string> },
 ): string | undefined {
-  const places = granted(policy, record, tsMs);
-  assert(places.length > 0, "the publisher may write a part of the tree");
-  if (places.includes(undefined)) return undefined;
-  const allowed = new Set(places);
-  const longest = Math.max(0, ...places.map((place) => place?.length ?? 0));
+  const grantedPaths = permittedPaths(policy, record, tsMs);
+  assert(grantedPaths.length > 0, "the publisher may write a part of the tree");
+  if (grantedPaths.includes(undefined)) return undefined;
+  const allowed = new Set(grantedPaths);
+  const longest = Math.max(0, ...grantedPaths.map((granted) => granted?.length ?? 0));
   for (const path of paths) if (!isBelow(path, allowed, longest)) return path;
   return undefined;
 }
 
-/** Whether `places` has a path or a directory on the way to it. `longest` is the length of the longest place. */
-function isBelow(path: string, places: ReadonlySet<string | undefined>, longest: number): boolean {
+/**
+ * Whether `grantedPaths` has a path or one of its parent directories. `longest` is the length of the longest granted
+ * path.
+ */
+function isBelow(
+  path: string,
+  grantedPaths: ReadonlySet<string | undefined>,
+  longest: number,
+): boolean {
   for (let end = path.indexOf("/"); end >= 0 && end <= longest; end = path.indexOf("/", end + 1))
-    if (places.has(path.slice(0, end))) return true;
-  return places.has(path);
+    if (grantedPaths.has(path.slice(0, end))) return true;
+  return grantedPaths.has(path);
 }
 
 /**
@@ -210,41 +218,44 @@ export function missingApprovals(
   }: { readonly publisher: PublicKey; readonly approvedBy: ReadonlySet<PublicKey> },
   tsMs: number,
 ): number {
-  const approval = publisherOf(policy, publisher)?.approval;
+  const approval = findPublisher(policy, publisher)?.approval;
   if (approval === undefined) return 0;
   assert(approval.of.includes(publisher), "a publisher signs its own updates");
   const counts = (key: PublicKey): boolean =>
-    approvedBy.has(key) && publisherAt(policy, key, tsMs) !== undefined;
+    approvedBy.has(key) && findActivePublisher(policy, key, tsMs) !== undefined;
   return Math.max(0, approval.needs - approval.of.filter(counts).length);
 }
 
-/** Whether the signature of `by` counts under an update of `publisher`. */
+/** Whether the signature of `approver` counts as an approval of an update of `publisher`. */
 export function mayApprove(
   policy: Policy,
-  { publisher, by }: { readonly publisher: PublicKey; readonly by: PublicKey },
+  { publisher, by: approver }: { readonly publisher: PublicKey; readonly by: PublicKey },
   tsMs: number,
 ): boolean {
-  const isNamed = publisherOf(policy, publisher)?.approval?.of.includes(by) === true;
-  return isNamed && publisherAt(policy, by, tsMs) !== undefined;
+  const isNamed = findPublisher(policy, publisher)?.approval?.of.includes(approver) === true;
+  return isNamed && findActivePublisher(policy, approver, tsMs) !== undefined;
 }
 
 /**
- * Adds a signature that {@link mayApprove} to those under an update. Grants change while updates wait: where the old
- * signatures fill the room that the state has for them, those that no longer count are dropped.
+ * Adds an approval that {@link mayApprove} allows. Grants can change while an update waits. So if the existing
+ * approvals have reached the state's limit, those that no longer count are dropped.
  */
 export function withApproval(
   policy: Policy,
   update: { readonly publisher: PublicKey; readonly approvedBy: ReadonlySet<PublicKey> },
-  { by, tsMs }: { readonly by: PublicKey; readonly tsMs: number },
+  { by: approver, tsMs }: { readonly by: PublicKey; readonly tsMs: number },
 ): ReadonlySet<PublicKey> {
   const { publisher, approvedBy } = update;
   const isFull = approvedBy.size > limits.approversMax;
-  const kept = [...approvedBy].filter(
+  const retained = [...approvedBy].filter(
     (key) => key === publisher || !isFull || mayApprove(policy, { publisher, by: key }, tsMs),
   );
-  assert(kept.length <= limits.approversMax, "an approver who has not signed leaves room");
-  assert(kept[0] === publisher, "an update's publisher stays its first signer");
-  return new Set([...kept, by]);
+  assert(
+    retained.length <= limits.approversMax,
+    "a slot is free for an approver that has not signed",
+  );
+  assert(retained[0] === publisher, "an update's publisher stays its first signer");
+  return new Set([...retained, approver]);
 }
 
 /**
@@ -265,50 +276,57 @@ export function changePolicy(policy: Policy, record: PolicyRecord): Result<Polic
   return withGrant(policy, { publishers: [publisher], needs: 1, name, trees, perHour });
 }
 
-assert(limits.grantsMax <= limits.grantsTotalMax, "a policy has room for the longest grant");
+assert(limits.grantsMax <= limits.grantsTotalMax, "the longest grant fits into a policy");
 assert(
   limits.approversMax ** 2 <= limits.approversTotalMax,
-  "a policy has room for the largest group",
+  "the largest group of approvers fits into a policy",
 );
 
-/** Adds a key that the writers hold together. Until administrators say what it signs, that is nothing. */
+/** Adds a threshold key as a publisher. It signs nothing until administrators give it a rule. */
 export function withJointKey(
   policy: Policy,
   { name, key }: Pick<Publisher, "name" | "key">,
 ): Policy {
-  const others = policy.publishers.filter((one) => one.key !== key);
+  const others = policy.publishers.filter((publisher) => publisher.key !== key);
   const publishers = [...others, { key, name, trees: [noRule] }];
   publishers.sort((a, b) => compareText(a.key, b.key));
   return { ...policy, version: policy.version + 1, publishers };
 }
 
 /**
- * Replaces the rights of the publishers that a grant names. `isJoint`: whether the writers hold a key together; such a key
- * gets rules for what it signs, and no other rights. Faults: BAD_GRANT.
+ * Replaces the permissions of the publishers that a grant names. A key for which `isThresholdKey` holds gets signing
+ * rules, and no other permissions. Faults: BAD_GRANT.
  */
 export function withGrant(
   policy: Policy,
   grant: Grant,
-  isJoint: (key: PublicKey) => boolean = () => false,
+  isThresholdKey: (key: PublicKey) => boolean = () => false,
 ): Result<Policy> {
   const { publishers: keys, needs, name, trees, perHour, untilMs } = grant;
   const [key] = keys;
-  const isRule = keys.length === 1 && key !== undefined && isJoint(key);
+  const isRule = keys.length === 1 && key !== undefined && isThresholdKey(key);
   const fault = grantFault(grant, isRule ? isSigningPattern : isTreePattern);
   if (fault !== undefined) return fail("BAD_GRANT", fault);
   const others = policy.publishers.filter(({ key }) => !keys.includes(key));
   const approval = needs > 1 ? { needs, of: keys } : undefined;
-  const now =
+  const grantees =
     trees.length === 0 ? [] : keys.map((key) => ({ key, name, trees, perHour, untilMs, approval }));
-  const publishers = [...others, ...now];
+  const publishers = [...others, ...grantees];
   if (publishers.length > limits.publishersMax) return fail("BAD_GRANT", "too many publishers");
-  if (publishers.reduce((sum, one) => sum + one.trees.length, 0) > limits.grantsTotalMax)
+  if (
+    publishers.reduce((sum, publisher) => sum + publisher.trees.length, 0) > limits.grantsTotalMax
+  )
     return fail("BAD_GRANT", "too many grants");
-  const approvers = publishers.reduce((sum, { approval: by }) => sum + (by?.of.length ?? 0), 0);
+  const approvers = publishers.reduce(
+    (sum, { approval: group }) => sum + (group?.of.length ?? 0),
+    0,
+  );
   if (approvers > limits.approversTotalMax)
     return fail("BAD_GRANT", "too many publishers who publish together");
   publishers.sort((a, b) => compareText(a.key, b.key));
-  const areDistinct = publishers.every((one, i) => i === 0 || publishers[i - 1]?.key !== one.key);
+  const areDistinct = publishers.every(
+    (publisher, i) => i === 0 || publishers[i - 1]?.key !== publisher.key,
+  );
   assert(areDistinct, "a grant replaces the rights that its publishers had");
   return ok({ ...policy, version: policy.version + 1, publishers });
 }
@@ -350,10 +368,10 @@ function publisherValue({ key, name, trees, perHour, untilMs, approval }: Publis
 }
 
 const approvalShape: Shape<Approval> = (value, what) => {
-  const [needs, of] = fields(2)(value, what);
+  const [needs, approvers] = fields(2)(value, what);
   return {
     needs: natural(limits.approversMax)(needs, `${what}.needs`),
-    of: list(publicKey, limits.approversMax)(of, `${what}.of`),
+    of: list(publicKey, limits.approversMax)(approvers, `${what}.of`),
   };
 };
 

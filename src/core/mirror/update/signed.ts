@@ -47,12 +47,12 @@ const envelopeShape: Shape<{ body: Uint8Array; signature: Uint8Array }> = (value
 };
 
 /**
- * Reads a signed record of any origin and verifies its signature. `groups` are the groups whose records count,
- * `undefined` stands for all. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE.
+ * Reads an untrusted signed record and verifies its signature. `groups` are the groups whose records are accepted;
+ * `undefined` accepts all. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE.
  */
 export function readSigned<T extends { readonly group: Digest }>(
   wire: Uint8Array,
-  how: {
+  options: {
     readonly kind: Kind;
     readonly shape: Shape<T>;
     readonly groups: ReadonlySet<Digest> | undefined;
@@ -60,15 +60,17 @@ export function readSigned<T extends { readonly group: Digest }>(
     readonly by: (record: T) => PublicKey;
   },
 ): Result<Signed<T>> {
-  const envelope = read(wire, envelopeShape, how.kind);
+  const envelope = read(wire, envelopeShape, options.kind);
   if (!envelope.ok) return envelope;
   const { body, signature } = envelope.value;
-  const record = read(body, how.shape, how.kind);
+  const record = read(body, options.shape, options.kind);
   if (!record.ok) return record;
-  if (how.groups?.has(record.value.group) === false)
+  if (options.groups?.has(record.value.group) === false)
     return fail("WRONG_GROUP", "the record is for another network");
-  const id = taggedDigest(how.kind, body);
-  if (!how.verifier.verify(how.by(record.value), signingBytes(how.kind, id), signature)) {
+  const id = taggedDigest(options.kind, body);
+  if (
+    !options.verifier.verify(options.by(record.value), signingBytes(options.kind, id), signature)
+  ) {
     return fail("BAD_SIGNATURE", "the record is not signed by the key it names");
   }
   return ok({ id, record: record.value, wire });
@@ -80,7 +82,9 @@ export function bodyOf<T>(wire: Uint8Array, kind: Kind, shape: Shape<T>): Result
   return envelope.ok ? read(envelope.value.body, shape, kind) : envelope;
 }
 
-/** Returns the identity of the record in an envelope; `undefined` if it is none. Its signature is not verified. */
+/**
+ * Returns the id of the record in an envelope; `undefined` if the envelope is malformed. Its signature is not verified.
+ */
 export function idOf(wire: Uint8Array, kind: Kind): Digest | undefined {
   const envelope = read(wire, envelopeShape, kind);
   return envelope.ok ? taggedDigest(kind, envelope.value.body) : undefined;

@@ -33,7 +33,7 @@ export const messageKinds = {
   application: 0,
   /** A publisher's {@link UpdateRecord}. */
   update: 1,
-  /** The block's author holds every byte of some updates. */
+  /** An availability vote: the block's author stores every byte of some updates. */
   held: 2,
   /** An administrator's {@link PolicyRecord}. */
   policy: 3,
@@ -43,7 +43,7 @@ export const messageKinds = {
   evidence: 5,
   /** An administrator's {@link PardonRecord}. */
   pardon: 6,
-  /** A group with the same past. Its publishers' records count here from now on. */
+  /** Admits a group with the same history. Records that publishers signed for it are accepted from now on. */
   origin: 7,
   /** A client's {@link AppendRecord}: messages of the broadcast that are ordered exactly once. */
   append: 8,
@@ -59,11 +59,11 @@ export const messageKinds = {
   timeUp: 13,
   /** The block's author has all data of earlier epochs. Names the snapshot of the state with which this one began. */
   transferred: 14,
-  /** Another publisher's signature under an update that several publish together: see {@link Approval}. */
+  /** A second publisher's signature on an update that needs several: see {@link Approval}. */
   approval: 15,
-  /** What a writer says about its share in the key of an embargo: see {@link ShareWord}. */
+  /** A writer reveals or reshares its share of an embargo key: see {@link ShareMessage}. */
   share: 16,
-  /** What a writer says about its share in a joint key: see {@link JointWord}. */
+  /** A DKG, resharing or signing message for a threshold key: see {@link ThresholdMessage}. */
   joint: 17,
   /** The keys to which shares for a writer are encrypted: see {@link ShareKeys}. From protocol version 2 on. */
   shareKeys: 18,
@@ -87,9 +87,9 @@ export interface UpdateRecord {
   readonly changes: ChangesRef;
   /** 16 random bytes, hexadecimal. They make updates with equal change lists distinct. */
   readonly nonce: string;
-  /** Where the content comes from, if writers have to check it there before they say `held`. */
+  /** Where the content comes from, if writers must check it there before they vote `held`. */
   readonly source?: UpdateSource;
-  /** Encoded `EmbargoTerms`, if the update brings sealed content, or changes when it opens. */
+  /** Encoded `EmbargoTerms`, if the update creates or reschedules an embargo. */
   readonly embargo?: Uint8Array;
 }
 
@@ -171,15 +171,18 @@ export function readUpdate(
   });
 }
 
-/** Kind of the source of an update that the writers signed: its address is the update whose files they signed. */
+/**
+ * The source kind of a signature update, which a threshold key publishes. Its URL is the id of the update that it
+ * signs.
+ */
 export const signedSource = "signs";
 
-/** The update whose files the writers signed with this one, if it is such a one. */
+/** For a signature update, returns the id of the update whose files it signs. */
 export function signedIn({ source }: Pick<UpdateRecord, "source">): Digest | undefined {
   return source?.kind === signedSource && isDigest(source.url) ? source.url : undefined;
 }
 
-/** Reads an accepted update, whose signature was verified then. */
+/** Decodes an accepted update. Its signature was verified on acceptance. */
 export function updateOf(wire: Uint8Array): UpdateRecord | undefined {
   const record = bodyOf(wire, "update", updateShape);
   return record.ok ? record.value : undefined;
@@ -251,7 +254,7 @@ export interface PardonRecord {
   readonly group: Digest;
   readonly administrator: PublicKey;
   readonly culprit: PublicKey;
-  /** The last proof against it, so that a pardon cannot be kept for later misdeeds. */
+  /** The last proof against the host, so that a pardon cannot be saved for later offences. */
   readonly evidence: Digest;
   readonly reason: string;
 }
@@ -291,13 +294,13 @@ export function readPardon(
   });
 }
 
-/** Updates that one message can name. */
+/** The maximum number of updates in one availability vote. */
 const heldMax = 1024;
-assert(heldMax * 34 + 8 <= limits.messageBytesMax, "a message has room for the most updates");
+assert(heldMax * 34 + 8 <= limits.messageBytesMax, "the longest vote fits into a message");
 
 const heldShape: Shape<readonly Digest[]> = list(digest, heldMax);
 
-/** The message by which a writer says that it holds every byte of some updates. */
+/** Encodes a writer's availability vote: it stores every byte of these updates. */
 export function encodeHeld(ids: readonly Digest[]): Uint8Array {
   assert(ids.length > 0 && ids.length <= heldMax, "a message names 1 to 1024 updates");
   return encode(ids.map(fromHex));
@@ -308,7 +311,7 @@ export function readHeld(wire: Uint8Array): Result<readonly Digest[]> {
   return read(wire, heldShape, "held");
 }
 
-/** A publisher's signature under the update of another one. */
+/** A publisher's signature on another publisher's update. */
 export interface Approval {
   readonly update: Digest;
   readonly by: PublicKey;
@@ -321,23 +324,26 @@ export function signApproval(update: Digest, signer: Signer): Uint8Array {
   return encode([fromHex(update), fromHex(signer.publicKey), signature]);
 }
 
-/** Reads and verifies an approval by any key; the policy says whose counts. Faults: MALFORMED_*, BAD_SIGNATURE. */
+/**
+ * Reads and verifies an approval by any key. The caller checks the key against the policy. Faults: MALFORMED_*,
+ * BAD_SIGNATURE.
+ */
 export function readApproval(wire: Uint8Array, verifier: Verifier): Result<Approval> {
-  const said = read(
+  const decoded = read(
     wire,
     (value, what) => {
-      const [update, by, signature] = fields(3)(value, what);
+      const [update, approver, signature] = fields(3)(value, what);
       return {
         update: digest(update, `${what}.update`),
-        by: publicKey(by, `${what}.by`),
+        by: publicKey(approver, `${what}.by`),
         signature: exactBytes(64)(signature, `${what}.signature`),
       };
     },
     "approval",
   );
-  if (!said.ok) return said;
-  const { update, by, signature } = said.value;
-  return verifier.verify(by, signingBytes("approval", update), signature)
-    ? ok({ update, by })
+  if (!decoded.ok) return decoded;
+  const { update, by: approver, signature } = decoded.value;
+  return verifier.verify(approver, signingBytes("approval", update), signature)
+    ? ok({ update, by: approver })
     : fail("BAD_SIGNATURE", "the approval is not signed by its key");
 }

@@ -96,10 +96,10 @@ function* keysToRemove(
         (_, value) => !isSameGroup || leafIndexOf(decodeSnapshotRecord(value)) >= log.size,
       ],
       [keySpaces.seal, () => !isSameGroup],
-      [keySpaces.jointKey, () => !isSameGroup],
+      [keySpaces.thresholdKey, () => !isSameGroup],
       // The records of broadcast clients are always dropped.
       [keySpaces.appender, () => true],
-      [keySpaces.appenderTurn, () => true],
+      [keySpaces.appenderSlot, () => true],
       [
         keySpaces.history,
         (key) => Number.parseInt(key.slice(key.lastIndexOf("/") + 1), 16) > height,
