@@ -166,8 +166,8 @@ describe("a publisher's share", () => {
 
   test("a publisher with a full share gets no room, and others do", () => {
     const pending = open(of("greedy", limits.pendingPerPublisherMax));
-    assert.deepEqual(roomFor(key("greedy"), [...pending.values()]), { isThere: false });
-    assert.deepEqual(roomFor(key("alice"), [...pending.values()]), { isThere: true });
+    assert.deepEqual(roomFor(key("greedy"), [...pending.values()]), { isAdmitted: false });
+    assert.deepEqual(roomFor(key("alice"), [...pending.values()]), { isAdmitted: true });
   });
 
   test("if all room is taken, the busiest publisher's newest update makes room", () => {
